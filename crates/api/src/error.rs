@@ -2,7 +2,7 @@
 
 use conclave_kms::{GrpcCode, Refusal};
 use conclave_proto::RefusalCause;
-use conclave_store::Revision;
+use conclave_store::{ReadError, Revision};
 
 /// The class of an error, which tells a client whether and where to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,13 @@ impl RequestError {
     /// The reason in an audit entry: the name and the message, as for a refused KMS request.
     pub fn audit_reason(&self) -> String {
         self.name.map_or_else(|| self.message.clone(), |name| format!("{name}: {self}"))
+    }
+}
+
+/// Another node may be able to read the record.
+impl From<ReadError> for RequestError {
+    fn from(error: ReadError) -> Self {
+        unavailable(error.to_string())
     }
 }
 

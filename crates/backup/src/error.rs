@@ -21,6 +21,8 @@ pub enum BackupError {
     /// The repository cannot be opened, listed or changed. `reason` ends with the next step.
     #[error("cannot {verb} {location}: {reason}")]
     Storage { verb: &'static str, location: String, reason: String },
+    #[error(transparent)]
+    Record(#[from] conclave_store::ReadError),
     #[error("cannot use a temporary file: {0}; check the free space, or set TMPDIR")]
     Scratch(#[from] std::io::Error),
     #[error(

@@ -12,7 +12,7 @@ use conclave_proto::audit::ChainEntry;
 use conclave_replica::recovery::read_keys;
 use conclave_seal::membership::{LastRecovery, Roster};
 use conclave_store::limits::SEGMENT_BYTES;
-use conclave_store::{AuditStart, MemoryStore};
+use conclave_store::{AuditStart, MemoryStore, ReadError};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -34,6 +34,8 @@ pub struct DownloadedBackup {
     dir: TempDir,
     /// The records that a keyring needs.
     pub keys: MemoryStore,
+    last_recovery: LastRecovery,
+    journal_coverage: JournalCoverage,
 }
 
 impl DownloadedBackup {
@@ -44,12 +46,12 @@ impl DownloadedBackup {
 
     /// The recovery that began the history of the backup.
     pub fn last_recovery(&self) -> LastRecovery {
-        Roster::read(&self.keys).unwrap_or_default().last_recovery()
+        self.last_recovery
     }
 
     /// The objects of the key journal that a restore of the backup does not need.
     pub fn journal_coverage(&self) -> JournalCoverage {
-        JournalCoverage::read(&self.keys, self.keys.state().applied().0)
+        self.journal_coverage.clone()
     }
 
     /// The folder with the segments, named as on a node's disk.
@@ -138,7 +140,12 @@ impl Repository {
         if start != manifest.segments.first().map(|first| (first.number, first.hash_before)) {
             return Err(Defect::Archived.of(&manifest.id));
         }
-        Ok(DownloadedBackup { dir, keys })
+        let unreadable = |error: ReadError| Defect::unreadable(&object, error).of(&manifest.id);
+        let last_recovery =
+            Roster::read(&keys).map_err(unreadable)?.unwrap_or_default().last_recovery();
+        let journal_coverage =
+            JournalCoverage::read(&keys, manifest.log_index).map_err(unreadable)?;
+        Ok(DownloadedBackup { dir, keys, last_recovery, journal_coverage })
     }
 
     /// Reads and verifies a segment.

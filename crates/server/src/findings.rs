@@ -66,6 +66,21 @@ impl Findings {
         }
     }
 
+    /// Makes `found`, the details by subject, the only findings of `kind`. Returns the new ones.
+    pub(crate) fn replace_all(
+        &self,
+        kind: FindingKind,
+        mut found: BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        let known = self.subjects(kind);
+        self.lock().retain(|(own, subject), _| *own != kind || found.contains_key(subject));
+        for (subject, detail) in &found {
+            self.raise(kind, subject, detail);
+        }
+        found.retain(|subject, _| !known.contains(subject));
+        found
+    }
+
     /// The subjects of all findings of `kind`.
     pub(crate) fn subjects(&self, kind: FindingKind) -> BTreeSet<String> {
         let table = self.lock();

@@ -6,14 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_backup::Manifest;
 use conclave_kms::journal::{JournalMode, read_backlog, read_confirmed_object, read_settings};
-use conclave_proto::record::{Backups, JournalBase, JournalEntry, VerifiedBackup};
+use conclave_proto::record::{JournalBase, JournalEntry, VerifiedBackup};
 use conclave_proto::v1::JournalStatus;
 use conclave_seal::OperatorKeyRecord;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_seal::membership::{LastRecovery, Roster};
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{ReadError, View, public};
 use parking_lot::Mutex;
-use prost::Message;
 
 /// Why a part of a key's saved material is skipped.
 pub(crate) const UNFIT_MATERIAL: &str = "some saved material does not fit the key with this id";
@@ -62,16 +61,21 @@ pub(crate) struct KeyStates<'a, Id> {
 
 impl JournalTerms {
     /// `None` while the journal is off.
-    pub(crate) fn read(view: &impl View) -> Option<Self> {
-        let settings = read_settings(view).ok().filter(|it| it.mode != JournalMode::Off)?;
-        let domain_key = DomainKeyEpochs::read(view).ok()??.current;
-        let operator = view.blob(&RecordId::singleton(Kind::OperatorKey)).ok()??;
-        Some(Self {
+    pub(crate) fn read(view: &impl View) -> Result<Option<Self>, ReadError> {
+        let settings = read_settings(view)?;
+        if settings.mode == JournalMode::Off {
+            return Ok(None);
+        }
+        let missing = |record| ReadError::Missing { record };
+        let domain_keys = DomainKeyEpochs::read(view)?.ok_or(missing(public::DOMAIN_KEYS.id))?;
+        Ok(Some(Self {
             mode: settings.mode,
-            base: JournalBase { domain_key, starts: settings.starts },
-            operator: OperatorKeyRecord::parse(&operator).ok()?,
-            history: Roster::read(view)?.last_recovery(),
-        })
+            base: JournalBase { domain_key: domain_keys.current, starts: settings.starts },
+            operator: OperatorKeyRecord::RECORD
+                .read(view)?
+                .ok_or(missing(public::OPERATOR_KEY.id))?,
+            history: Roster::read(view)?.ok_or(missing(Roster::RECORD))?.last_recovery(),
+        }))
     }
 
     /// Whether the journal can extend this backup of the node's own history.
@@ -81,20 +85,21 @@ impl JournalTerms {
     }
 
     /// Whether a node has verified and recorded a backup that the journal can extend.
-    pub(crate) fn is_recorded(&self, view: &impl View) -> bool {
-        self.scheduled_backups(view).iter().any(|backup| {
+    pub(crate) fn is_recorded(&self, view: &impl View) -> Result<bool, ReadError> {
+        Ok(self.scheduled_backups(view)?.iter().any(|backup| {
             backup.journal == Some(self.base)
                 && backup.operator_generation == self.operator.generation.0
-        })
+        }))
     }
 
     /// The recorded backups of this history in the nodes' own repositories, oldest first.
-    pub(crate) fn scheduled_backups(&self, view: &impl View) -> Vec<VerifiedBackup> {
-        let blob = view.blob(&RecordId::singleton(Kind::Backups)).ok().flatten();
-        let list = blob.and_then(|blob| Backups::decode(&*blob).ok());
-        let mut backups = list.unwrap_or_default().backups;
+    pub(crate) fn scheduled_backups(
+        &self,
+        view: &impl View,
+    ) -> Result<Vec<VerifiedBackup>, ReadError> {
+        let mut backups = public::VERIFIED_BACKUPS.read(view)?.unwrap_or_default().backups;
         backups.retain(|it| it.journal.is_some() && self.history.precedes(it.log_index));
-        backups
+        Ok(backups)
     }
 }
 
@@ -117,16 +122,19 @@ impl JournalProgress {
     }
 }
 
-/// The state of the journal, from public records. `None` if a record is unreadable.
-pub(crate) fn read_journal_status(view: &impl View) -> Option<JournalStatus> {
-    let backlog = read_backlog(view).ok()?;
-    Some(JournalStatus {
-        mode: read_settings(view).ok()?.mode.name().to_owned(),
+/// The state of the journal, from public records.
+pub(crate) fn read_journal_status(view: &impl View) -> Result<JournalStatus, ReadError> {
+    let backlog = read_backlog(view)?;
+    Ok(JournalStatus {
+        mode: read_settings(view)?.mode.name().to_owned(),
         waiting_keys: backlog.keys,
         blocked_keys: backlog.blocked_keys,
         oldest_waiting_ms: backlog.oldest_ms.unwrap_or_default(),
-        last_saved_ms: read_confirmed_object(view).ok()?.map_or(0, |object| object.confirmed_ms),
-        awaits_backup: JournalTerms::read(view).is_some_and(|terms| !terms.is_recorded(view)),
+        last_saved_ms: read_confirmed_object(view)?.map_or(0, |object| object.confirmed_ms),
+        awaits_backup: match JournalTerms::read(view)? {
+            Some(terms) => !terms.is_recorded(view)?,
+            None => false,
+        },
     })
 }
 
@@ -147,4 +155,43 @@ pub(crate) fn group_by_key<Id: Copy + Ord>(
     let mut keys: Vec<_> = keys.into_values().collect();
     keys.sort_by_key(|key| key.last_position);
     keys
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_backup::{JournalCoverage, read_restores};
+    use conclave_proto::record::{self, Backups};
+    use conclave_seal::ShareEpochs;
+    use conclave_store::{AuditStart, MemoryStore, Write};
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn no_reader_takes_a_malformed_record_for_absent_or_the_journal_for_off() {
+        type Reader = fn(&MemoryStore) -> Option<ReadError>;
+        let readers: [(_, Reader); 11] = [
+            (public::JOURNAL_SETTINGS.id, |it| JournalTerms::read(it).err()),
+            (public::DOMAIN_KEYS.id, |it| JournalTerms::read(it).err()),
+            (public::OPERATOR_KEY.id, |it| JournalTerms::read(it).err()),
+            (public::JOURNAL_SETTINGS.id, |it| read_journal_status(it).err()),
+            (public::JOURNAL_OBJECT.id, |it| read_journal_status(it).err()),
+            (public::JOURNAL_RESTORES.id, |it| read_restores(it).err()),
+            (public::JOURNAL_RESTORES.id, |it| JournalCoverage::read(it, 1).err()),
+            (public::MEMBERS.id, |it| JournalCoverage::read(it, 1).err()),
+            (public::MEMBERS.id, |it| Roster::read(it).err()),
+            (public::SHARE_EPOCH.id, |it| ShareEpochs::RECORD.read(it).err()),
+            (public::AUDIT_START.id, |it| AuditStart::read(&[1; 16], it).err()),
+        ];
+        let journal = Some(record::JournalSettings { mode: 1, starts: 1 });
+        let settings = Backups { journal, ..Backups::default() }.encode_to_vec();
+        let domain_keys = record::DomainKeys { current: 1, ..Default::default() }.encode_to_vec();
+        for (record, read) in readers {
+            let mut store = MemoryStore::new([1; 16]);
+            store.write(vec![Write::put(public::JOURNAL_SETTINGS.id, settings.clone())]);
+            store.write(vec![Write::put(public::DOMAIN_KEYS.id, domain_keys.clone())]);
+            store.write(vec![Write::put(record, vec![0xff])]);
+            assert_eq!(read(&store).map(|error| error.record()), Some(record));
+        }
+    }
 }

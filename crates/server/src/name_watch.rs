@@ -12,6 +12,7 @@ use std::time::Duration;
 use conclave_transport::{FailingName, Resolver, split_address};
 
 use crate::findings::{FindingKind, Findings};
+use crate::hosted::records::OrOmit;
 use crate::links::hosts::link_hosts;
 use crate::node::Node;
 
@@ -42,7 +43,7 @@ fn needed_hosts(node: &Node) -> BTreeSet<String> {
 
 fn silent_voter_hosts(node: &Node) -> Vec<String> {
     let Some(hosted) = node.hosted() else { return Vec::new() };
-    let roster = hosted.roster();
+    let roster = hosted.roster().or_omit();
     let silent = roster.silent_voters(hosted.replica.own_clock_ms());
     silent.filter_map(|voter| Some(split_address(&voter.peer).ok()?.0.to_owned())).collect()
 }

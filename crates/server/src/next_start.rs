@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::config_check::{check_start, load_certificates};
 use crate::data_dir::peek_domain;
 use crate::findings::FindingKind;
+use crate::hosted::records::OrOmit;
 use crate::node::Node;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -43,7 +44,7 @@ async fn check_start_files((node, file): (Arc<Node>, Arc<ConfigFile>)) {
 
 /// Whether the TLS files are right for the restart that ends a change of the region.
 fn awaits_new_region(node: &Node) -> bool {
-    let member = node.hosted().and_then(|hosted| hosted.own_member());
+    let member = node.hosted().and_then(|hosted| hosted.own_member().or_omit());
     let Some(member) = member.filter(|member| member.region != node.region) else { return false };
     load_certificates(&node.config).is_ok_and(|certificates| {
         let active = certificates.active();

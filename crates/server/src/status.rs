@@ -7,19 +7,20 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_proto::peer::{FollowerProgress, NodeStatusRequest, NodeStatusResponse};
-use conclave_proto::record::{Account, Backups, Member, PublicKeys};
+use conclave_proto::record::{Account, Backups, Member};
 use conclave_proto::v1::{NodeActivity, NodeEvent, NodeEventKind, NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use conclave_replica::Readiness;
 use conclave_replica::log::DiskSpace;
 use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
-use conclave_store::Kind;
+use conclave_store::public;
 use conclave_transport::call;
 use futures::future::join_all;
 
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
+use crate::hosted::records::OrOmit;
 use crate::hosted::restart_readiness::millis;
 use crate::hosted::status_texts::{LOWER_THRESHOLD, NO_QUORUM, RECOVERY_PENDING, RESTORING_KEYS};
 use crate::node::Node;
@@ -44,7 +45,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     let checkpoint = hosted.replica.checkpoints().pop();
     let active = node.certificates.active();
     let state = hosted.state();
-    let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
+    let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).or_omit();
     let detail = match hosted.detail() {
         detail if detail.is_empty() => hosted.seal().wait_reason(),
         detail => detail,
@@ -131,14 +132,14 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         kms_seal,
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
-        drill_id: hosted.leased_drill().map(|drill| drill.id).unwrap_or_default(),
+        drill_id: hosted.leased_drill().or_omit().map(|drill| drill.id).unwrap_or_default(),
         region: node.region.clone(),
         zone: node.config.zone.clone(),
         fenced_ms,
         last_log_term: last_log_id.map_or(0, |id| id.leader_id.term),
         last_log_leader: last_log_id.map_or(0, |id| id.leader_id.node_id),
         last_log_index: last_log_id.map_or(0, |id| id.index),
-        recovery_ms: hosted.recovery_ms(),
+        recovery_ms: hosted.recovery_ms().or_omit(),
         followers: followers.collect(),
         activity,
     }
@@ -150,7 +151,8 @@ fn report_activity(node: &Node, hosted: &HostedDomain) -> Option<NodeActivity> {
         return None;
     }
     let mut activity = node.activity.lock().report()?;
-    let Backups { backups, .. } = hosted.public_record(Kind::Backups).unwrap_or_default();
+    let Backups { backups, .. } =
+        hosted.public_record(&public::VERIFIED_BACKUPS).or_omit().unwrap_or_default();
     let newest = backups.iter().rev().take(BACKUP_EVENTS_MAX);
     activity.events.extend(newest.map(|backup| NodeEvent {
         time_ms: backup.time_ms,
@@ -209,14 +211,14 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
-    response.placement = hosted.placement_status();
-    response.drill = hosted.running_drill();
+    response.placement = hosted.placement_status().or_omit();
+    response.drill = hosted.running_drill().or_omit();
     response.initialized = hosted.is_initialized();
     response.feature_level = hosted.feature_level();
-    response.clients_held_since_ms = hosted.clients_held_since_ms();
-    response.recovery_point = hosted.roster().recovery_point().cloned();
-    let roster = hosted.roster();
-    if let Some(epochs) = hosted.share_epochs() {
+    response.clients_held_since_ms = hosted.clients_held_since_ms().or_omit();
+    response.recovery_point = hosted.roster().or_omit().recovery_point().cloned();
+    let roster = hosted.roster().or_omit();
+    if let Some(epochs) = hosted.share_epochs().or_omit() {
         response.share_epoch = epochs.complete.number.0;
         response.share_threshold = epochs.complete.threshold.into();
         if let Some(pending) = epochs.pending {
@@ -226,8 +228,8 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
                 member_names(roster.share_holders(), pending.unacknowledged());
         }
     }
-    let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
-    if let Some(operator) = hosted.operator_key() {
+    let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).or_omit();
+    if let Some(operator) = hosted.operator_key().or_omit() {
         let state = domain_keys.as_ref().map(|keys| operator.recovery_state(keys.current));
         response.set_recovery_key(state.unwrap_or_default());
         response.operator_threshold = operator.split.threshold().into();
@@ -241,11 +243,11 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         response.records_to_reencrypt = older.is_empty().then_some(0);
         response.older_domain_keys = older;
     }
-    if let Some(keys) = hosted.public_record::<PublicKeys>(Kind::PublicKeys) {
+    if let Some(keys) = hosted.public_record(&public::PUBLIC_KEYS).or_omit() {
         response.audit_verifier_key = keys.audit_verifier;
     }
 
-    let admissions = hosted.admissions();
+    let admissions = hosted.admissions().or_omit();
     let mut known: Vec<(Member, MemberRole)> =
         roster.replicas(&admissions).map(|(member, role)| (member.clone(), role)).collect();
     if !known.iter().any(|(member, _)| member.name == node.name) {
@@ -299,7 +301,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         }
         response.nodes.push(node);
     }
-    response.restart_readiness = hosted.restart_readiness(&node.config, &response.nodes);
+    response.restart_readiness = hosted.restart_readiness(&node.config, &response.nodes).or_omit();
     response
 }
 

@@ -8,7 +8,7 @@ use conclave_audit::{DomainId, Head};
 use conclave_proto::audit::AuditCursor;
 use prost::Message;
 
-use crate::{Kind, ReadError, RecordId, View, Write};
+use crate::{ReadError, RecordId, View, Write, public};
 
 /// The first segment of the audit log that is not archived.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct AuditStart {
 
 impl AuditStart {
     /// The record of the start. Absent before the first archiving.
-    pub const RECORD: RecordId = RecordId::singleton(Kind::AuditCursors);
+    pub const RECORD: RecordId = public::AUDIT_START.id;
 
     /// The start of a log without archived segments.
     pub fn genesis(domain: &DomainId) -> Self {

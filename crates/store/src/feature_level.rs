@@ -8,14 +8,14 @@
 use conclave_proto::record::FeatureLevel;
 use prost::Message;
 
-use crate::{Kind, ReadError, RecordId, View, Write};
+use crate::{ReadError, RecordId, View, Write, public};
 
 /// The record with the level. Absent at level 1.
-pub const RECORD: RecordId = RecordId::singleton(Kind::FeatureLevel);
+pub const RECORD: RecordId = public::FEATURE_LEVEL.id;
 
 /// The level of the domain.
 pub fn read(view: &dyn View) -> Result<u32, ReadError> {
-    Ok(view.blob(&RECORD)?.map_or(1, |blob| decode(&blob)))
+    Ok(public::FEATURE_LEVEL.read(view)?.map_or(1, |record| record.level))
 }
 
 /// The write that raises the level. The write has no effect unless `level` is higher.

@@ -205,10 +205,8 @@ impl RecordId {
     }
 
     /// The id of a numbered record. The last eight bytes hold the number, big-endian.
-    pub fn numbered(kind: Kind, number: u64) -> RecordId {
-        let mut id = [0; 16];
-        id[8..].copy_from_slice(&number.to_be_bytes());
-        RecordId { kind, id }
+    pub const fn numbered(kind: Kind, number: u64) -> RecordId {
+        RecordId { kind, id: (number as u128).to_be_bytes() }
     }
 
     /// The id of an action scheduled for `at`. Ids sort by time, so the first record is due first.

@@ -34,6 +34,7 @@ pub mod id;
 pub mod limits;
 pub mod memory;
 pub mod newest_key_version;
+pub mod public;
 pub mod restore;
 mod segment;
 pub mod snapshot;

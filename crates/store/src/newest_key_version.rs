@@ -7,21 +7,11 @@
 use conclave_proto::record::Backups;
 use prost::Message;
 
-use crate::{Kind, LogIndex, RecordId, View, Write};
-
-fn record() -> RecordId {
-    RecordId::numbered(Kind::Backups, 1)
-}
+use crate::{LogIndex, Write, public};
 
 /// The write for a txn that adds a key version, decided on a view up to `applied`. Needs no guard,
 /// so concurrent creations of keys do not conflict.
 pub fn write(applied: LogIndex) -> Write {
     let mark = Backups { key_version_after_index: applied.0, ..Backups::default() };
-    Write::put(record(), mark.encode_to_vec())
-}
-
-/// A backup up to this log index lacks the newest key version. `None` if no version is recorded.
-pub fn read(view: &dyn View) -> Option<LogIndex> {
-    let blob = view.blob(&record()).ok()??;
-    Some(LogIndex(Backups::decode(&*blob).ok()?.key_version_after_index))
+    Write::put(public::NEWEST_KEY_VERSION.id, mark.encode_to_vec())
 }

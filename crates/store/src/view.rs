@@ -52,20 +52,34 @@ pub trait View {
     }
 }
 
-/// The blob of an existing record is unreadable. The local disk is at fault, and the node must stop
-/// serving.
+/// The blob of an existing record is unreadable. Never take this for an absent record.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum ReadError {
     #[error(
-        "the blob of record {record} is missing from this node's disk; replace the node with `conclave node replace`"
+        "the blob of record {record} is missing from this node's disk; restart the node, which rebuilds its cache"
     )]
     Missing { record: RecordId },
     /// The blob does not match the record's digest.
     #[error(
-        "the blob of record {record} is damaged on this node's disk; replace the node with `conclave node replace`"
+        "the blob of record {record} is damaged on this node's disk; restart the node, which rebuilds its cache"
     )]
     Damaged { record: RecordId },
     #[error("the blob of record {record} could not be read")]
     Storage { record: RecordId, source: Box<dyn Error + Send + Sync> },
+    /// The blob matches its digest, so every replica has the same content.
+    #[error("record {record} is malformed")]
+    Malformed { record: RecordId },
+}
+
+impl ReadError {
+    /// The record that could not be read.
+    pub fn record(&self) -> RecordId {
+        match self {
+            Self::Missing { record }
+            | Self::Damaged { record }
+            | Self::Storage { record, .. }
+            | Self::Malformed { record } => *record,
+        }
+    }
 }

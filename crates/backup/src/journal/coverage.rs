@@ -7,7 +7,7 @@
 use conclave_proto::record::{Backups, JournalRestores, LogRange};
 use conclave_replica::recovery::INDEX_GAP;
 use conclave_seal::membership::Roster;
-use conclave_store::{Kind, RecordId, View, Write};
+use conclave_store::{ReadError, View, Write, public};
 use prost::Message;
 
 /// Enough for dozens of recoveries. A dropped range only makes a restore read more objects.
@@ -20,14 +20,14 @@ pub struct JournalCoverage(Vec<LogRange>);
 impl JournalCoverage {
     /// The coverage of `records`, whose log is committed up to `committed_index`. A leader may
     /// have replaced the later entries of a disk, so these cover nothing.
-    pub fn read(records: &impl View, committed_index: u64) -> Self {
-        let mut coverage = Self(read_restores(records).covered);
-        let first = Roster::read(records).unwrap_or_default().last_recovery().log_index;
+    pub fn read(records: &impl View, committed_index: u64) -> Result<Self, ReadError> {
+        let mut coverage = Self(read_restores(records)?.covered);
+        let first = Roster::read(records)?.unwrap_or_default().last_recovery().log_index;
         // The log of an unfinished recovery has jumped ahead of the history in its records.
         if committed_index.checked_sub(first).is_some_and(|entries| entries < INDEX_GAP) {
             coverage.extend([LogRange { first, last: committed_index }]);
         }
-        coverage
+        Ok(coverage)
     }
 
     /// Covers everything but `range`, so that a reader takes only the objects in `range`.
@@ -61,18 +61,13 @@ impl Extend<LogRange> for JournalCoverage {
     }
 }
 
-fn restores_record() -> RecordId {
-    RecordId::numbered(Kind::Backups, 3)
-}
-
 /// What earlier recoveries have taken over. Empty if the record is absent.
-pub fn read_restores(records: &impl View) -> JournalRestores {
-    let blob = records.blob(&restores_record()).ok().flatten();
-    blob.and_then(|blob| Backups::decode(&*blob).ok()?.restores).unwrap_or_default()
+pub fn read_restores(records: &impl View) -> Result<JournalRestores, ReadError> {
+    Ok(public::JOURNAL_RESTORES.read(records)?.unwrap_or_default())
 }
 
 /// Only the sole member of a recovered domain writes the record, before it serves.
 pub fn write_restores(restores: JournalRestores) -> Write {
     let record = Backups { restores: Some(restores), ..Backups::default() };
-    Write::put(restores_record(), record.encode_to_vec())
+    Write::put(public::JOURNAL_RESTORES.id, record.encode_to_vec())
 }

@@ -321,7 +321,8 @@ fn a_state_covers_its_committed_log_and_what_its_recoveries_have_noted() {
     let restores = JournalRestores { covered: vec![noted], ..JournalRestores::default() };
     records.write(vec![write_restores(restores)]);
     let asked = [20, 21, noted.last, noted.last + 1];
-    let covers = |committed| asked.map(|it| JournalCoverage::read(&records, committed).covers(it));
+    let covers =
+        |committed| asked.map(|it| JournalCoverage::read(&records, committed).unwrap().covers(it));
     assert_eq!(covers(20), [true, false, true, false]);
     // The log of an unfinished recovery does not continue the original history.
     assert_eq!(covers(INDEX_GAP + 20), [false, false, true, false]);

@@ -3,14 +3,19 @@
 //!
 //! sled's `flush` does not reach the disk on Linux, so durability never depends on the index. Blobs
 //! from the index are checked against their digests in memory.
+//!
+//! The few public records with a fixed id stay in memory instead. They say who is a member and which
+//! root keys are valid, which a node must know even when the disk of its cache fails.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bincode::config::{Configuration, standard};
-use conclave_store::{BlobDigest, ReadError, RecordId};
+use conclave_store::{BlobDigest, ReadError, RecordId, public};
+use parking_lot::{Mutex, RwLock};
 use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::disk::{FileError, OnFile, no_follow};
@@ -32,12 +37,18 @@ const RESERVED_BYTES: u64 = 64 << 20;
 /// The reserve is renewed after this many written bytes.
 const RESERVE_EVERY: u64 = 4 << 20;
 
+/// Enough to show that the disk fails.
+const UNREADABLE_MAX: usize = 8;
+
 /// A map from record id to blob.
 pub(super) struct BlobIndex {
     db: sled::Db,
     file: PathBuf,
     /// Bytes written since the last reservation.
     unreserved: AtomicU64,
+    fixed: RwLock<BTreeMap<RecordId, Arc<[u8]>>>,
+    /// The first records whose reads have failed.
+    unreadable: Mutex<BTreeSet<RecordId>>,
 }
 
 impl BlobIndex {
@@ -47,8 +58,13 @@ impl BlobIndex {
             fs::remove_dir_all(dir).on(dir)?;
         }
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES);
-        let index =
-            Self { db: config.open()?, file: dir.join("db"), unreserved: AtomicU64::new(0) };
+        let index = Self {
+            db: config.open()?,
+            file: dir.join("db"),
+            unreserved: AtomicU64::new(0),
+            fixed: RwLock::default(),
+            unreadable: Mutex::default(),
+        };
         index.reserve();
         Ok(index)
     }
@@ -75,6 +91,13 @@ impl BlobIndex {
         blob: Option<&[u8]>,
         written_at: u64,
     ) -> Result<(), IndexError> {
+        if public::is_fixed(record) {
+            match blob {
+                Some(blob) => self.fixed.write().insert(*record, blob.into()),
+                None => self.fixed.write().remove(record),
+            };
+            return Ok(());
+        }
         let key = record.to_bytes();
         let Some(blob) = blob else {
             self.db.remove(key)?;
@@ -93,6 +116,7 @@ impl BlobIndex {
     }
 
     pub(super) fn clear(&self) -> Result<(), IndexError> {
+        self.fixed.write().clear();
         Ok(self.db.clear()?)
     }
 
@@ -101,6 +125,9 @@ impl BlobIndex {
         &self,
         record: &RecordId,
     ) -> Result<Option<Arc<[u8]>>, IndexError> {
+        if public::is_fixed(record) {
+            return Ok(self.fixed.read().get(record).cloned());
+        }
         let value = self.db.get(record.to_bytes())?;
         Ok(value.as_deref().and_then(blob_of).map(Arc::from))
     }
@@ -112,14 +139,22 @@ impl BlobIndex {
         digest: BlobDigest,
     ) -> Result<Arc<[u8]>, ReadError> {
         let record = *record;
-        let value = match self.db.get(record.to_bytes()) {
-            Ok(value) => value.ok_or(ReadError::Missing { record })?,
-            Err(source) => return Err(ReadError::Storage { record, source: Box::new(source) }),
+        let error = match self.unchecked_blob(&record) {
+            Ok(Some(blob)) if BlobDigest::of(&blob) == digest => return Ok(blob),
+            Ok(Some(_)) => ReadError::Damaged { record },
+            Ok(None) => ReadError::Missing { record },
+            Err(source) => ReadError::Storage { record, source: Box::new(source) },
         };
-        match blob_of(&value) {
-            Some(blob) if BlobDigest::of(blob) == digest => Ok(blob.into()),
-            _ => Err(ReadError::Damaged { record }),
+        let mut unreadable = self.unreadable.lock();
+        if unreadable.len() < UNREADABLE_MAX {
+            unreadable.insert(record);
         }
+        Err(error)
+    }
+
+    /// The records whose reads have failed since the last call.
+    pub(super) fn take_unreadable(&self) -> BTreeSet<RecordId> {
+        std::mem::take(&mut self.unreadable.lock())
     }
 }
 

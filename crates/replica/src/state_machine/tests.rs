@@ -172,6 +172,13 @@ fn a_blob_that_changed_on_disk_is_not_served() {
     assert!(matches!(fixture.blob(1), Err(ReadError::Damaged { .. })));
     assert!(matches!(fixture.blob(2), Err(ReadError::Missing { .. })));
     assert_eq!(fixture.blob(3).unwrap(), None);
+
+    let reported = |fixture: &Fixture| -> Vec<RecordId> {
+        fixture.applied.view().lasting_read_errors().iter().map(ReadError::record).collect()
+    };
+    assert_eq!(reported(&fixture), [record(1), record(2)]);
+    fixture.write(&[(1, Some("c"))]);
+    assert_eq!(reported(&fixture), [record(2)]);
 }
 
 #[test]

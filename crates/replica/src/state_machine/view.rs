@@ -23,6 +23,12 @@ impl AppliedView<'_> {
         &self.content.state
     }
 
+    /// Repeats some reads that have failed, and returns the errors that remain.
+    pub fn lasting_read_errors(&self) -> Vec<ReadError> {
+        let failed = self.content.index.take_unreadable();
+        failed.iter().filter_map(|record| self.blob(record).err()).collect()
+    }
+
     /// The start of the audit history that the nodes keep.
     ///
     /// # Errors

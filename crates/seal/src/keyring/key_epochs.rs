@@ -6,8 +6,7 @@
 use std::collections::BTreeSet;
 
 use conclave_proto::record;
-use conclave_store::{Kind, ReadError, RecordId, View};
-use prost::Message;
+use conclave_store::{Kind, ReadError, RecordId, View, public};
 
 pub(super) const DOMAIN_KEYS: RecordId = RecordId::singleton(Kind::DomainKeys);
 
@@ -23,13 +22,12 @@ pub struct DomainKeyEpochs {
 }
 
 impl DomainKeyEpochs {
-    /// Reads the epochs from `view`. Returns `None` if the record is missing or cannot be decoded.
+    /// Reads the epochs from `view`. Returns `None` if the record does not exist.
     ///
     /// # Errors
-    /// [`ReadError`] if the disk read fails.
+    /// [`ReadError`] if the record is unreadable.
     pub fn read(view: &dyn View) -> Result<Option<Self>, ReadError> {
-        let record = view.blob(&DOMAIN_KEYS)?.map(|blob| record::DomainKeys::decode(&*blob));
-        Ok(record.and_then(Result::ok).map(|record| Self::from_record(&record)))
+        Ok(public::DOMAIN_KEYS.read(view)?.map(|record| Self::from_record(&record)))
     }
 
     pub(super) fn from_record(record: &record::DomainKeys) -> Self {

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use conclave_pki::{NameError, RegionName};
 use conclave_proto::record;
-use conclave_store::{Kind, RecordId, View, Write};
+use conclave_store::{RecordId, View, Write, public};
 use prost::Message;
 
 /// The limit on allowed regions.
@@ -71,7 +71,7 @@ pub struct Placement {
 
 impl Placement {
     /// The id of the record.
-    pub const RECORD: RecordId = RecordId::singleton(Kind::Placement);
+    pub const RECORD: RecordId = public::PLACEMENT.id;
 
     /// `None` if the domain has no placement. An unreadable record allows no region.
     pub fn read(view: &(impl View + ?Sized)) -> Option<Self> {

@@ -7,7 +7,7 @@ use conclave_proto::record::{
 };
 use conclave_proto::seal::approval::Action;
 use conclave_proto::seal::{Approval, SignedApproval};
-use conclave_store::{Kind, RecordId, View, Write};
+use conclave_store::{ReadError, RecordId, View, Write, public};
 use prost::Message;
 
 /// How many removed nodes are kept. The oldest are dropped first. With the longest names, the
@@ -53,11 +53,11 @@ impl From<Vec<Member>> for Roster {
 
 impl Roster {
     /// The id of the record.
-    pub const RECORD: RecordId = RecordId::singleton(Kind::Members);
+    pub const RECORD: RecordId = public::MEMBERS.id;
 
-    /// `None` before init, and for an unreadable record.
-    pub fn read(view: &(impl View + ?Sized)) -> Option<Self> {
-        Self::parse(&view.blob(&Self::RECORD).ok()??)
+    /// `None` before init.
+    pub fn read(view: &(impl View + ?Sized)) -> Result<Option<Self>, ReadError> {
+        Ok(public::MEMBERS.read(view)?.map(Self))
     }
 
     /// `None` for a malformed record.

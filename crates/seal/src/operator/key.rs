@@ -22,6 +22,7 @@ use conclave_crypto::x_wing::{XWingPrivateKey, XWingPublicKey};
 use conclave_pki::domain::IdentityKeys;
 use conclave_proto::record;
 use conclave_proto::v1::RecoveryKeyState;
+use conclave_store::public;
 use prost::Message;
 
 use crate::identity_key::IdentityKey;
@@ -155,6 +156,10 @@ pub struct OperatorKeyRecord {
 }
 
 impl OperatorKeyRecord {
+    /// The stored record, as this checked type.
+    pub const RECORD: public::PublicRecord<Self> =
+        public::OPERATOR_KEY.parsed_by(|blob| Self::parse(blob).ok());
+
     /// Whether the record belongs to `key`, in constant time. Also compares the recovery key,
     /// because an attacker may have changed the record on the disk of a stopped node.
     pub fn is_key(&self, domain: DomainId, key: &OperatorKey) -> bool {

@@ -12,6 +12,7 @@
 
 use conclave_crypto::secret::Key;
 use conclave_proto::record;
+use conclave_store::public;
 use prost::Message;
 
 use crate::ids::{DomainId, EpochNumber, RaftId};
@@ -54,6 +55,10 @@ impl DealingState {
 }
 
 impl ShareEpochs {
+    /// The stored record, as this checked type.
+    pub const RECORD: public::PublicRecord<Self> =
+        public::SHARE_EPOCH.parsed_by(|blob| Self::parse(blob).ok());
+
     /// The pending dealing if any, otherwise the complete dealing.
     pub fn newest(&self) -> &ShareEpoch {
         self.pending.as_ref().unwrap_or(&self.complete)

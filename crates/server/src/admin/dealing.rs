@@ -21,13 +21,13 @@ use std::time::{Duration, Instant};
 use conclave_api::error::{RequestError, outcome_unknown, precondition, unavailable};
 use conclave_audit::parameters::Step;
 use conclave_crypto::SystemEntropy;
-use conclave_proto::record::{Admissions, ShareCounter};
+use conclave_proto::record::ShareCounter;
 use conclave_seal::Roster;
 use conclave_seal::dealing::{self, DealingError, DealingParams, NewOperators};
 use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
 use conclave_seal::{Dealing, DealingInputs, EpochNumber, Plan, RaftId, SealKind};
-use conclave_store::{GuardDigest, Kind, RecordId, View, Write};
+use conclave_store::{GuardDigest, Kind, RecordId, View, Write, public};
 use conclave_transport::call;
 use futures::future::join_all;
 use prost::Message;
@@ -127,14 +127,14 @@ impl AdminProcedure<'_> {
     /// conflict, but fails if the members have changed or another dealing has begun or ended. The
     /// other dealing may be a retry of this command, and the operator may have gone on since.
     pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, RequestError> {
-        let last_dealt = || self.hosted.dealings().map(|dealings| dealings.last_dealt);
-        let (mut attempt, mut expected) = (1, last_dealt());
+        let last_dealt = || self.hosted.dealings().map(|dealings| Some(dealings?.last_dealt));
+        let (mut attempt, mut expected) = (1, last_dealt()?);
         loop {
             match self.deal_once(&change, &mut expected).await {
                 Err(StepError::Conflict)
                     if attempt < DEALINGS_MAX
                         && self.has_same_members(&change)
-                        && last_dealt() == expected =>
+                        && last_dealt()? == expected =>
                 {
                     info!(
                         attempt,
@@ -176,7 +176,7 @@ impl AdminProcedure<'_> {
         *last_dealt = Some(number);
         // The reservation ends all earlier uncommitted dealings. Drop their shares and root keys,
         // so a recipient cannot use such a key to prove that it is open (holds a valid root key).
-        if let Some(dealings) = hosted.dealings() {
+        if let Some(dealings) = hosted.dealings()? {
             let effects = hosted.seal().drop_abandoned_shares(&dealings);
             apply_effects_for_request(hosted, effects)?;
         }
@@ -317,10 +317,9 @@ impl AdminProcedure<'_> {
 
     /// Drops the admissions of the nodes `names`, which become members. Adds the guard to `guards`.
     fn end_admissions(&self, names: &[&str], guards: &mut Guards) -> Result<Write, RequestError> {
-        let (id, view) = (RecordId::singleton(Kind::Admissions), self.hosted.replica.view());
-        let blob = view.blob(&id).ok().flatten().unwrap_or_default();
-        let mut admissions = Admissions::decode(blob.as_ref())
-            .map_err(|_| unavailable("the admissions cannot be read"))?;
+        let id = public::ADMISSIONS.id;
+        let view = self.hosted.replica.view();
+        let mut admissions = public::ADMISSIONS.read(&view)?.unwrap_or_default();
         guards.insert(id, view.guard(&id));
         admissions.admissions.retain(|admission| {
             admission.member.as_ref().is_some_and(|member| !names.contains(&member.name.as_str()))
@@ -346,7 +345,7 @@ impl AdminProcedure<'_> {
                 )),
             };
         }
-        let is_member = hosted.share_epochs().is_some_and(|epochs| {
+        let is_member = hosted.share_epochs()?.is_some_and(|epochs| {
             epochs.get(dealt.epoch.number).is_some_and(|e| e.holder(hosted.raft_id()).is_some())
         });
         if is_member {

@@ -12,6 +12,7 @@ use conclave_api::error::{ErrorKind, RequestError, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
+use conclave_store::ReadError;
 use tracing::info;
 
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
@@ -22,24 +23,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Whether a removed node or former operators may know the domain key, and no share epoch (a
 /// sharing of a new root key) is pending. While a member still lacks its share, two root keys are
 /// valid, and a keyring can wrap a new domain key under only one root key.
-pub(crate) fn domain_key_due(hosted: &HostedDomain) -> bool {
-    let epochs = hosted.share_epochs();
-    epochs.is_some_and(|epochs| epochs.domain_key_due && epochs.pending.is_none())
+pub(crate) fn domain_key_due(hosted: &HostedDomain) -> Result<bool, ReadError> {
+    let epochs = hosted.share_epochs()?;
+    Ok(epochs.is_some_and(|epochs| epochs.domain_key_due && epochs.pending.is_none()))
 }
 
 /// The epoch of the domain key in use.
-pub(crate) fn current_domain_key(hosted: &HostedDomain) -> Option<u32> {
-    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
-    epochs.map(|epochs| epochs.current)
+pub(crate) fn current_domain_key(hosted: &HostedDomain) -> Result<Option<u32>, ReadError> {
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view())?;
+    Ok(epochs.map(|epochs| epochs.current))
 }
 
 /// Rotates the domain key until `is_due` returns false.
 pub(crate) async fn rotate_domain_key_while(
     hosted: &Arc<HostedDomain>,
-    is_due: impl Fn(&HostedDomain) -> bool,
+    is_due: impl Fn(&HostedDomain) -> Result<bool, ReadError>,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    while is_due(hosted) {
+    while is_due(hosted)? {
         if !hosted.is_open() {
             return Err(unavailable("this node was sealed before there was a new domain key"));
         }

@@ -162,7 +162,8 @@ pub(crate) async fn probe_voters(
     let placement = hosted.placement().unwrap_or_default();
     let own = hosted.raft_id().0;
     let mut calls = Vec::new();
-    for member in hosted.roster().voters().iter().cloned() {
+    let Ok(roster) = hosted.roster() else { return Vec::new() };
+    for member in roster.voters().iter().cloned() {
         let raft_id = member.raft_id;
         let is_home = placement.home() == Some(&member.region);
         if raft_id == own || !status.voters.contains(&raft_id) || !is_wanted(is_home) {

@@ -48,7 +48,7 @@ async fn check_raise(
             "the domain has feature level {current}, and the level never falls"
         )));
     }
-    let admissions = procedure.hosted.admissions().admissions;
+    let admissions = procedure.hosted.admissions()?.admissions;
     if let Some(Member { name, .. }) = admissions.into_iter().find_map(|it| it.member) {
         return Err(precondition(format!(
             "{name} is still joining; repeat `conclave node add`, or run `conclave node remove {name}`"

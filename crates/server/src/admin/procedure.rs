@@ -24,7 +24,7 @@ use conclave_proto::record::Member;
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::approval::{self, APPROVALS_MAX, Action};
 use conclave_seal::{EpochNumber, RaftId, Roster};
-use conclave_store::{GuardDigest, Kind, Revision, Write};
+use conclave_store::{GuardDigest, Kind, ReadError, Revision, Write};
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 
@@ -273,7 +273,7 @@ impl<'a> AdminProcedure<'a> {
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<FirstAttempt, RequestError> {
         self.set_resources(resources);
         let step = self.step(Guards::new(), Vec::new(), &[Step::Begin.to_parameter()], resources);
-        let newest = self.newest_epoch().0;
+        let newest = self.newest_epoch()?.0;
         let request = if self.is_approved {
             Request::approved(step)
         } else {
@@ -339,12 +339,12 @@ impl<'a> AdminProcedure<'a> {
     }
 
     /// The number of the newest root key in the records here.
-    pub(crate) fn newest_epoch(&self) -> EpochNumber {
-        self.hosted.share_epochs().map_or(EpochNumber(0), |epochs| epochs.newest().number)
+    pub(crate) fn newest_epoch(&self) -> Result<EpochNumber, ReadError> {
+        Ok(self.hosted.share_epochs()?.map_or(EpochNumber(0), |epochs| epochs.newest().number))
     }
 
     pub(crate) fn roster(&self) -> Result<Roster, RequestError> {
-        self.hosted.known_roster().ok_or_else(|| unavailable("no members known here yet"))
+        self.hosted.known_roster()?.ok_or_else(|| unavailable("no members known here yet"))
     }
 
     /// The members, and the guard for this version of the record.
@@ -381,6 +381,12 @@ pub(crate) enum StepError {
     Failed(RequestError),
 }
 
+impl From<ReadError> for StepError {
+    fn from(error: ReadError) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
 impl From<RequestError> for StepError {
     fn from(error: RequestError) -> Self {
         Self::Failed(error)
@@ -404,7 +410,8 @@ pub(super) fn find_signers(
     action: &Action,
     approvals: &[SignedApproval],
 ) -> BTreeSet<u8> {
-    let Some(record) = hosted.operator_key() else { return BTreeSet::new() };
+    // Without the record, `check_approvals` refuses the action.
+    let Ok(Some(record)) = hosted.operator_key() else { return BTreeSet::new() };
     let approvals = &approvals[..approvals.len().min(APPROVALS_MAX)];
     approval::find_signers(action, approvals, hosted.domain_id(), &record)
 }
@@ -428,7 +435,7 @@ pub(super) fn check_approvals(
     let now_ms = hosted.replica.own_clock_ms();
     // The removal of a stolen node and a recovery invalidate all earlier approvals.
     let since_ms = since_ms.max(
-        hosted.known_roster().ok_or_else(|| unavailable("no members known here yet"))?.theft_ms(),
+        hosted.known_roster()?.ok_or_else(|| unavailable("no members known here yet"))?.theft_ms(),
     );
     let domain = hosted.domain_id();
     let approved = approval::check(action, approvals, domain, &record, (since_ms, now_ms));

@@ -4,9 +4,10 @@
 //! the old root key stays valid, until all members have acknowledged their shares. If a member
 //! stays down, an operator can *exclude* the member, so the dealing completes without the member.
 
-use conclave_api::error::{RequestError, precondition};
+use conclave_api::error::{RequestError, precondition, unfinished};
 use conclave_proto::v1::RotateRootResponse;
 use conclave_seal::{RaftId, dealing};
+use conclave_store::ReadError;
 
 use crate::admin::dealing::DealingChange;
 use crate::admin::procedure::AdminProcedure;
@@ -32,15 +33,18 @@ pub(crate) async fn rotate_root(
             procedure.deal(DealingChange { is_last_step: true, ..change }).await?
         }
     };
-    Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
+    Ok(RotateRootResponse {
+        share_epoch: epoch.0,
+        missing: members_without_share(hosted).map_err(|error| unfinished(error.into()))?,
+    })
 }
 
 /// The members without an acknowledgement in the pending dealing.
-pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
-    let roster = hosted.roster();
+pub(crate) fn members_without_share(hosted: &HostedDomain) -> Result<Vec<String>, ReadError> {
+    let roster = hosted.roster()?;
     let members = roster.voters();
-    let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
-    pending.map(|pending| member_names(members, pending.unacknowledged())).unwrap_or_default()
+    let pending = hosted.share_epochs()?.and_then(|epochs| epochs.pending);
+    Ok(pending.map(|pending| member_names(members, pending.unacknowledged())).unwrap_or_default())
 }
 
 /// Excludes a member from the pending dealing. The node remains a voting member, without a share.

@@ -17,7 +17,7 @@ use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_proto::record::{Backups, PublicKeys};
 use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
 use conclave_seal::membership::LastRecovery;
-use conclave_store::{AuditStart, Kind, RecordId, View, Write};
+use conclave_store::{AuditStart, View, Write, public};
 
 use crate::admin::procedure::AdminProcedure;
 use crate::audit::cursors::{cursor_record, target_settings};
@@ -137,10 +137,8 @@ async fn find_removable(
             removable.limit_to(end, reason);
         }
     }
-    let has_backups = hosted.replica.view().digest(&RecordId::singleton(Kind::Backups)).is_some();
-    let backups = hosted.public_record(Kind::Backups).or((!has_backups).then(Backups::default));
-    let backups = backups.ok_or_else(|| unavailable("the list of backups cannot be read here"))?;
-    if let Some((end, reason)) = backup_limit(&backups, hosted.roster().last_recovery()) {
+    let backups = hosted.public_record(&public::VERIFIED_BACKUPS)?.unwrap_or_default();
+    if let Some((end, reason)) = backup_limit(&backups, hosted.roster()?.last_recovery()) {
         removable.limit_to(end, reason);
     }
 
@@ -188,7 +186,7 @@ async fn check_export(
     request: &ArchiveAuditRequest,
     start: &AuditStart,
 ) -> Result<u64, RequestError> {
-    let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
+    let keys: PublicKeys = hosted.public_record(&public::PUBLIC_KEYS)?.unwrap_or_default();
     let key = keys.audit_verifier.parse::<VerifierKey>();
     let key = key.map_err(|error| internal(error.to_string()))?;
     let checkpoint = Checkpoint::verify(&request.export_checkpoint, &key)

@@ -1,11 +1,10 @@
 //! The replicated *cursors* of the audit log: the start of the history that the nodes keep, and the
 //! position up to which each shipping target has acknowledged the log.
 
-use conclave_api::error::{RequestError, unavailable};
+use conclave_api::error::RequestError;
 use conclave_crypto::sha256;
 use conclave_proto::audit::{AuditCursor, TargetSettings};
-use conclave_store::{AuditStart, Kind, RecordId, View};
-use prost::Message;
+use conclave_store::{AuditStart, Kind, RecordId, View, public};
 
 use crate::config::audit::{Audit, Destination};
 use crate::hosted::HostedDomain;
@@ -21,9 +20,7 @@ pub(crate) fn read_cursor(
     view: &impl View,
     record: &RecordId,
 ) -> Result<Option<AuditCursor>, RequestError> {
-    let blob = view.blob(record).map_err(|error| unavailable(error.to_string()))?;
-    let cursor = blob.map(|blob| AuditCursor::decode(blob.as_ref())).transpose();
-    cursor.map_err(|_| unavailable(format!("record {record} is not an audit cursor")))
+    Ok(public::read_message(view, *record)?)
 }
 
 /// The settings of `target` on this node. A target outside the configuration permits no archiving,
@@ -41,7 +38,7 @@ pub(crate) fn target_settings(config: &Audit, target: &str) -> TargetSettings {
 impl HostedDomain {
     /// The start of the kept history, as applied here.
     pub(crate) fn audit_start(&self) -> Result<AuditStart, RequestError> {
-        self.replica.view().audit_start().map_err(|error| unavailable(error.to_string()))
+        Ok(self.replica.view().audit_start()?)
     }
 
     /// The cursors of the targets that have ever acknowledged an entry, as applied here. A target

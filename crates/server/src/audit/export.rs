@@ -7,7 +7,7 @@ use conclave_audit::{Checkpoint, Origin};
 use conclave_proto::record::PublicKeys;
 use conclave_proto::v1::export_audit_response::Item;
 use conclave_proto::v1::{ExportAuditRequest, ExportAuditResponse, ExportHeader};
-use conclave_store::Kind;
+use conclave_store::public;
 use tokio::sync::mpsc;
 
 use crate::audit::read::{audit_hash_at, audit_read_failed, export_entry, read_inclusion_proof};
@@ -102,7 +102,7 @@ async fn export_header(
     }
     let first = if first == 0 { start.size } else { first };
     let frontier = start.frontier().iter().filter(|_| first == start.size);
-    let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
+    let keys: PublicKeys = hosted.public_record(&public::PUBLIC_KEYS)?.unwrap_or_default();
     let _turn = read.take_disk_turn().await?;
     Ok(ExportHeader {
         origin: origin.as_str().to_owned(),

@@ -1,11 +1,11 @@
 //! The replicated list of verified backups, from which every node knows the age of the newest
 //! backup.
 
-use conclave_api::error::{RequestError, invalid, unavailable};
+use conclave_api::error::{RequestError, invalid};
 use conclave_audit::parameters::Step;
 use conclave_backup::backup_id;
 use conclave_proto::record::{Backups, VerifiedBackup};
-use conclave_store::{Kind, RecordId, View, Write};
+use conclave_store::{View, Write, public};
 use prost::Message;
 
 use crate::hosted::HostedDomain;
@@ -30,13 +30,13 @@ pub(crate) fn add_backup(
     hosted: &HostedDomain,
     mut backup: VerifiedBackup,
 ) -> Result<ListUpdate, RequestError> {
-    let generation = hosted.operator_key().map_or(0, |operator| operator.generation.0);
-    if !hosted.roster().last_recovery().precedes(backup.log_index) {
+    let generation = hosted.operator_key()?.map_or(0, |operator| operator.generation.0);
+    if !hosted.roster()?.last_recovery().precedes(backup.log_index) {
         return Err(invalid(
             "the backup is not of the history that began with the last recovery, restore or promotion; remove the old nodes from the endpoints, and make a new backup",
         ));
     }
-    let id = RecordId::singleton(Kind::Backups);
+    let id = public::VERIFIED_BACKUPS.id;
     let view = hosted.replica.view();
     let state = view.state();
     if backup.time_ms > state.time().0
@@ -57,9 +57,7 @@ pub(crate) fn add_backup(
         ("location", backup.location.clone()),
         ("auditSize", backup.audit_size.to_string()),
     ];
-    let blob = view.blob(&id).map_err(|error| unavailable(error.to_string()))?;
-    let list = blob.and_then(|blob| Backups::decode(&*blob).ok());
-    let mut backups = list.unwrap_or_default().backups;
+    let mut backups = public::VERIFIED_BACKUPS.read(&view)?.unwrap_or_default().backups;
     backups.retain(|other| (&other.id, &other.location) != (&backup.id, &backup.location));
     backups.push(backup);
     backups.sort_by_key(|backup| backup.time_ms);

@@ -20,6 +20,7 @@ use conclave_backup::{
 };
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::create_backup_response::Chunk;
+use conclave_store::ReadError;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tracing::{error, info, warn};
@@ -83,12 +84,15 @@ struct BackupJob<'a> {
 impl BackupJob<'_> {
     fn is_due(&self, newest: Option<&Manifest>) -> bool {
         let (hosted, every) = (&self.hosted, self.schedule.every);
-        let roster = hosted.roster();
+        // A backup would fail on the same records, which have their own finding.
+        let (Ok(roster), Ok(operator)) = (hosted.roster(), hosted.operator_key()) else {
+            return false;
+        };
         let members = roster.voters();
         let rank = members.iter().position(|member| member.raft_id == hosted.raft_id().0);
         let (Some(rank), Some(now_ms)) = (rank, hosted.replica.now_ms()) else { return false };
         let wait = every + STAGGER_MAX.min(every / 10) * rank as u32;
-        let generation = hosted.operator_key().map(|operator| operator.generation.0);
+        let generation = operator.map(|operator| operator.generation.0);
         // A backup from the future does not count, so a wrong clock cannot stop the job.
         let is_recent = newest.is_some_and(|newest| {
             Duration::from_millis(now_ms.abs_diff(newest.checkpoint.time_ms)) < wait
@@ -116,13 +120,14 @@ impl BackupJob<'_> {
         let (hosted, location) = (&self.hosted, &self.schedule.to);
         let repository = Repository::open_or_create(location)?;
         let catalog = repository.catalog().await.unwrap_or_default();
-        let journal = JournalTerms::read(&hosted.replica.view());
+        let journal = JournalTerms::read(&hosted.replica.view())?;
         if let Some(found) = self.find_newest(&catalog)
             && !self.is_due(Some(found))
             && journal.as_ref().is_none_or(|terms| terms.accepts(found))
             && repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_ok()
         {
-            if journal.is_some_and(|terms| !terms.is_recorded(&hosted.replica.view())) {
+            let is_recorded = journal.map(|terms| terms.is_recorded(&hosted.replica.view()));
+            if is_recorded.transpose()? == Some(false) {
                 self.record(found).await?;
             }
             *newest = Some(found.clone());
@@ -196,6 +201,8 @@ fn event(parameters: Vec<(&'static str, String)>) -> SystemEvent {
 /// A failure of the node or of the repository.
 #[derive(Debug, thiserror::Error)]
 enum JobError {
+    #[error(transparent)]
+    Record(#[from] ReadError),
     #[error(transparent)]
     Node(#[from] RequestError),
     #[error(transparent)]

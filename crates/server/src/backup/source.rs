@@ -13,7 +13,7 @@ use conclave_proto::store::SnapshotHeader;
 use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_proto::v1::{BackupManifest, BackupSegment};
 use conclave_replica::CHAIN_ENTRIES_PER_READ_MAX;
-use conclave_store::Kind;
+use conclave_store::public;
 use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -79,23 +79,24 @@ async fn send_backup(
         .await
         .map_err(lags)?;
     // The snapshot must not be older than these records, so read the records first.
-    let operator = hosted.operator_key().ok_or_else(replaced)?;
-    let journal = JournalTerms::read(&hosted.replica.view()).map(|terms| terms.base);
+    let operator = hosted.operator_key()?.ok_or_else(replaced)?;
+    let journal = JournalTerms::read(&hosted.replica.view())?.map(|terms| terms.base);
     let log_index = hosted.replica.view().state().applied().0;
     let (header, mut manifest) = send_snapshot(hosted, log_index, send).await?;
     let head = Head::from_parts(header.audit_size, &header.audit_hash, &header.audit_frontier)
         .map_err(|error| internal(error.to_string()))?;
     list_segments(hosted, head.size, &mut manifest).await?;
 
-    let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
+    let keys: PublicKeys = hosted.public_record(&public::PUBLIC_KEYS)?.unwrap_or_default();
     let audit_key = keys.audit_verifier.parse::<VerifierKey>().ok();
     let origin = audit_key.and_then(|key| key.name().parse().ok());
     let origin = origin.ok_or_else(|| internal("the record of the audit key is unreadable"))?;
     manifest.audit_verifier_key = keys.audit_verifier;
     manifest.operator_generation = operator.generation.0;
     manifest.journal = journal;
-    manifest.recovery_ms = Some(hosted.recovery_ms());
-    let is_current = hosted.operator_key().is_some_and(|now| now.generation == operator.generation);
+    manifest.recovery_ms = Some(hosted.recovery_ms()?);
+    let is_current =
+        hosted.operator_key()?.is_some_and(|now| now.generation == operator.generation);
     let file = hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
         // A restore checks the signature with the operator shares that open the snapshot.

@@ -6,13 +6,14 @@
 use std::time::{Duration, Instant};
 
 use conclave_api::ExecutedRequest;
-use conclave_api::error::{RequestError, internal, precondition, unavailable};
+use conclave_api::error::{RequestError, internal, precondition, unavailable, unfinished};
 use conclave_audit::action::AuditAction;
 use conclave_kms::{Caller, Request, Response};
 use conclave_proto::peer::NodeStatusRequest;
 use conclave_proto::record::Member;
 use conclave_proto::v1::RevokeCertificateRequest;
 use conclave_seal::RaftId;
+use conclave_store::ReadError;
 use conclave_transport::call;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -58,7 +59,8 @@ pub(crate) async fn revoke_certificate(
         let index = executed.revision.log_index.0;
         let deadline =
             Instant::now() + CONFIRM_TIMEOUT.saturating_sub(age).max(CONFIRM_TIMEOUT_MIN);
-        response.unconfirmed_nodes = find_unconfirmed(node, &hosted, index, deadline).await;
+        let unconfirmed = find_unconfirmed(node, &hosted, index, deadline).await;
+        response.unconfirmed_nodes = unconfirmed.map_err(|error| unfinished(error.into()))?;
     }
     Ok(executed)
 }
@@ -72,7 +74,7 @@ async fn refuse_certificate_in_use(
     message: &RevokeCertificateRequest,
 ) -> Result<(), RequestError> {
     let name = &message.name;
-    let Some(member) = members(hosted).into_iter().find(|it| it.name == *name) else {
+    let Some(member) = members(hosted)?.into_iter().find(|it| it.name == *name) else {
         return Ok(());
     };
     let in_use = if *name == node.name {
@@ -111,10 +113,10 @@ async fn find_unconfirmed(
     hosted: &HostedDomain,
     index: u64,
     deadline: Instant,
-) -> Vec<String> {
+) -> Result<Vec<String>, ReadError> {
     // First this node, which then knows all members of that time.
     let is_applied_here = wait_applied(hosted, index, deadline).await.is_ok();
-    let calls = members(hosted).into_iter().map(|member| async move {
+    let calls = members(hosted)?.into_iter().map(|member| async move {
         let is_confirmed = if member.name == node.name {
             is_applied_here
         } else {
@@ -123,7 +125,7 @@ async fn find_unconfirmed(
         };
         (!is_confirmed).then_some(member.name)
     });
-    join_all(calls).await.into_iter().flatten().collect()
+    Ok(join_all(calls).await.into_iter().flatten().collect())
 }
 
 /// Only an open member can confirm, because the thief of a TLS key could answer for any other.
@@ -145,7 +147,7 @@ async fn confirm(node: &Node, hosted: &HostedDomain, member: &Member, index: u64
     false
 }
 
-fn members(hosted: &HostedDomain) -> Vec<Member> {
-    let (roster, admissions) = (hosted.roster(), hosted.admissions());
-    roster.replicas(&admissions).map(|(member, _)| member.clone()).collect()
+fn members(hosted: &HostedDomain) -> Result<Vec<Member>, ReadError> {
+    let (roster, admissions) = (hosted.roster()?, hosted.admissions()?);
+    Ok(roster.replicas(&admissions).map(|(member, _)| member.clone()).collect())
 }

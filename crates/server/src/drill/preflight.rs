@@ -2,12 +2,12 @@
 //! the checks again just before the fault, with the target's own settings.
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_proto::record::{Backups, Drill, Member};
+use conclave_proto::record::{Drill, Member};
 use conclave_proto::v1::PreflightCheck;
 use conclave_replica::FENCE_TIMEOUT;
 use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
-use conclave_store::Kind;
+use conclave_store::public;
 use time::UtcDateTime;
 
 use crate::config::drill::DrillSettings;
@@ -45,7 +45,7 @@ impl<'a> Preflight<'a> {
         drill: &Drill,
         is_healthy: impl Fn(&Member) -> bool,
     ) -> Result<Self, RequestError> {
-        let known = (hosted.known_roster(), hosted.share_epochs(), hosted.operator_key());
+        let known = (hosted.known_roster()?, hosted.share_epochs()?, hosted.operator_key()?);
         let ((Some(members), Some(epochs), Some(operators)), Some(now_ms)) =
             (known, hosted.replica.now_ms())
         else {
@@ -57,9 +57,9 @@ impl<'a> Preflight<'a> {
             is_target: drill.targets.iter().any(|target| target.name == member.name),
             has_share: epochs.complete.holder(RaftId(member.raft_id)).is_some(),
         });
-        let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
+        let domain_keys = DomainKeyEpochs::read(&hosted.replica.view())?;
         let change = if hosted.replica.status().is_joint
-            || !hosted.admissions().admissions.is_empty()
+            || !hosted.admissions()?.admissions.is_empty()
         {
             Some("a change of the members")
         } else if epochs.pending.is_some() {
@@ -69,7 +69,7 @@ impl<'a> Preflight<'a> {
         } else {
             None
         };
-        let backups = hosted.public_record::<Backups>(Kind::Backups).unwrap_or_default().backups;
+        let backups = hosted.public_record(&public::VERIFIED_BACKUPS)?.unwrap_or_default().backups;
         let backups = backups.iter().filter(|it| {
             it.operator_generation == operators.generation.0
                 && hosted.is_in_own_history(it.log_index)

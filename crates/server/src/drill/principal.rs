@@ -2,7 +2,7 @@
 //! only the id of the principal's encrypted record. That record outlives a deletion.
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{Kind, RecordId, public};
 use prost::Message;
 
 use crate::hosted::HostedDomain;
@@ -15,11 +15,20 @@ pub(super) fn principal_id(hosted: &HostedDomain, name: &str) -> Result<Vec<u8>,
 }
 
 /// `None` for a drill that an older version has recorded.
-pub(super) fn principal_name(hosted: &HostedDomain, id: &[u8]) -> Option<String> {
-    let record = RecordId::new(Kind::Principal, id.try_into().ok()?);
-    let blob = hosted.replica.view().blob(&record).ok()??;
-    let plaintext = hosted.with_keyring(|keyring| keyring?.decrypt_record(&record, &blob).ok())?;
-    PrincipalName::decode(plaintext.expose()).ok().map(|principal| principal.name)
+pub(super) fn principal_name(
+    hosted: &HostedDomain,
+    id: &[u8],
+) -> Result<Option<String>, RequestError> {
+    let Ok(id) = id.try_into() else { return Ok(None) };
+    let record = RecordId::new(Kind::Principal, id);
+    hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node is sealed"))?;
+        let name = public::read_with(&hosted.replica.view(), record, |blob| {
+            let plaintext = keyring.decrypt_record(&record, blob).ok()?;
+            Some(PrincipalName::decode(plaintext.expose()).ok()?.name)
+        });
+        Ok(name?)
+    })
 }
 
 /// The first field of the record `Principal`. Decoding the whole record would copy its secrets.

@@ -11,7 +11,7 @@ use conclave_proto::DrillVerdict;
 use conclave_proto::record::{Drill, DrillResult, DrillTarget, Drills, Member};
 use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, StatusResponse};
 use conclave_seal::SealKind;
-use conclave_store::{Kind, RecordId, Revision, View, Write};
+use conclave_store::{Kind, ReadError, RecordId, Revision, View, Write};
 use prost::Message;
 
 use crate::admin::outcome::Phase;
@@ -44,9 +44,9 @@ pub(crate) async fn start_drill(
     }
     let mut guards = hosted.membership_guards();
     let membership = membership_digest(&guards).to_vec();
-    let (mut drills, drills_guard) = read_drills(hosted);
+    let (mut drills, drills_guard) = read_drills(hosted)?;
     guards.extend(drills_guard);
-    let running = hosted.running_drill();
+    let running = hosted.running_drill()?;
     if running.as_ref().is_some_and(|running| running.id == plan.id) {
         // An earlier attempt of this call has taken effect.
         procedure.reach(Phase::Ended);
@@ -130,7 +130,7 @@ pub(crate) async fn abort_drill(
     id: Option<&str>,
 ) -> Result<String, RequestError> {
     procedure.refresh().await?;
-    let (mut drills, guards) = read_drills(procedure.hosted);
+    let (mut drills, guards) = read_drills(procedure.hosted)?;
     let running = drills.running.as_ref().map(|drill| drill.id.clone());
     let aborted = running.filter(|running| id.is_none_or(|id| id == running));
     let mut writes = Vec::new();
@@ -151,7 +151,7 @@ pub(crate) async fn finish_drill(
 ) -> Result<Revision, RequestError> {
     procedure.add_shares(shares);
     procedure.refresh().await?;
-    let (mut drills, guards) = read_drills(procedure.hosted);
+    let (mut drills, guards) = read_drills(procedure.hosted)?;
     let mut parameters = vec![
         Step::Finish.to_parameter(),
         ("drill", result.id.clone()),
@@ -193,15 +193,18 @@ pub(crate) async fn list_drills(
         let parameters = owned(Step::ListDrills);
         request = Request::from(ReadAudit { export: false, parameters });
     }
-    let (running, results) = (hosted.running_drill(), hosted.drills().results);
+    let (running, results) = (hosted.running_drill()?, hosted.drills()?.results);
     let committed = procedure.commit(&request, None).await;
     procedure.reach(Phase::Ended);
     let (_, revision) = committed?;
     let ended = results.iter().map(|result| (&result.id, &result.principal_id));
     let principals = ended
         .chain(running.iter().map(|drill| (&drill.id, &drill.principal_id)))
-        .filter_map(|(id, principal)| Some((id.clone(), principal_name(hosted, principal)?)))
-        .collect();
+        .filter_map(|(id, principal)| {
+            let name = principal_name(hosted, principal).transpose()?;
+            Some(name.map(|name| (id.clone(), name)))
+        })
+        .collect::<Result<_, _>>()?;
     Ok((ListDrillsResponse { running, results, principals }, revision))
 }
 
@@ -273,10 +276,10 @@ fn push_result(drills: &mut Drills, result: DrillResult) {
 }
 
 /// The record with its guard. The guard is read first, so a concurrent change fails the commit.
-fn read_drills(hosted: &HostedDomain) -> (Drills, Guards) {
+fn read_drills(hosted: &HostedDomain) -> Result<(Drills, Guards), ReadError> {
     let id = RecordId::singleton(Kind::Drills);
     let guard = hosted.replica.view().guard(&id);
-    (hosted.drills(), BTreeMap::from([(id, guard)]))
+    Ok((hosted.drills()?, BTreeMap::from([(id, guard)])))
 }
 
 fn write_drills(drills: &Drills) -> Vec<Write> {

@@ -59,7 +59,7 @@ async fn inject_due_fault(
     (node, config_path, last_id): (Arc<Node>, PathBuf, Arc<Mutex<Option<String>>>),
 ) {
     let Some(hosted) = node.hosted().filter(|hosted| hosted.is_open()) else { return };
-    let Some(drill) = hosted.leased_drill() else { return };
+    let Ok(Some(drill)) = hosted.leased_drill() else { return };
     let Some(target) = drill.targets.iter().find(|it| it.name == node.name) else { return };
     let last_id = last_id.lock().replace(drill.id.clone());
     if last_id.as_ref() == Some(&drill.id) {
@@ -152,7 +152,8 @@ async fn acquire_lease(
         Instant::now() + Duration::from_millis(until(drill.fault_ms).min(*DELAY_MS.end()));
     while Instant::now() < fault_at {
         tokio::time::sleep_until(fault_at.min(Instant::now() + POLL_INTERVAL)).await;
-        if hosted.leased_drill().is_none_or(|leased| leased.id != drill.id) {
+        let leased = hosted.leased_drill().map_err(|error| error.to_string())?;
+        if leased.is_none_or(|leased| leased.id != drill.id) {
             return Err("the drill has ended".to_owned());
         }
     }
@@ -160,7 +161,7 @@ async fn acquire_lease(
     if let Some(reason) = node.not_ready_reason() {
         return Err(reason);
     }
-    let mut members = hosted.roster().voters().to_vec();
+    let mut members = hosted.roster().map_err(|error| error.to_string())?.voters().to_vec();
     members.retain(|member| drill.targets.iter().all(|target| target.name != member.name));
     let survivors = members.into_iter();
     let lease = FaultLease {

@@ -126,7 +126,7 @@ pub(super) fn decide_request(
 }
 
 /// Calls `work` with a consistent view and a keyring with the domain keys of the view. `None` if
-/// the node is not open.
+/// the node is not open, or cannot read its own member record.
 ///
 /// A stale keyring is reloaded here, without waiting for the reconciler. If the reload fails, the
 /// stale keyring is still safe: older records still decrypt, and the commit of a write fails,
@@ -146,7 +146,9 @@ fn with_context<T>(
             if reloads_left > 0 && !keyring.knows_domain_keys_of(&view) {
                 return KeyringAccess::Stale;
             }
-            let member_region = hosted.other_region(&view);
+            let Ok(member_region) = hosted.other_region(&view) else {
+                return KeyringAccess::Sealed;
+            };
             let mut ctx = RequestContext {
                 view: &view,
                 keyring,

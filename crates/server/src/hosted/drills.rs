@@ -2,7 +2,7 @@
 
 use conclave_crypto::sha256;
 use conclave_proto::record::{Drill, Drills};
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{Kind, ReadError, RecordId, View, public};
 
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
@@ -15,22 +15,23 @@ const MEMBERSHIP_RECORDS: [Kind; 4] =
     [Kind::Members, Kind::Admissions, Kind::ShareEpoch, Kind::ShareCounter];
 
 impl HostedDomain {
-    pub(crate) fn drills(&self) -> Drills {
-        self.public_record(Kind::Drills).unwrap_or_default()
+    pub(crate) fn drills(&self) -> Result<Drills, ReadError> {
+        Ok(self.public_record(&public::DRILLS)?.unwrap_or_default())
     }
 
     /// The drill in the record, unless the report is overdue or the members have changed.
-    pub(crate) fn running_drill(&self) -> Option<Drill> {
-        let drill = self.drills().running?;
-        let is_overdue = self.replica.now_ms()? > lease_end_ms(&drill) + REPORT_TIMEOUT_MS;
+    pub(crate) fn running_drill(&self) -> Result<Option<Drill>, ReadError> {
+        let Some(drill) = self.drills()?.running else { return Ok(None) };
+        let Some(now_ms) = self.replica.now_ms() else { return Ok(None) };
+        let is_overdue = now_ms > lease_end_ms(&drill) + REPORT_TIMEOUT_MS;
         let is_current = drill.membership == membership_digest(&self.membership_guards());
-        (is_current && !is_overdue).then_some(drill)
+        Ok((is_current && !is_overdue).then_some(drill))
     }
 
     /// The running drill, until the end of its lease.
-    pub(crate) fn leased_drill(&self) -> Option<Drill> {
-        let now_ms = self.replica.now_ms()?;
-        self.running_drill().filter(|drill| now_ms < lease_end_ms(drill))
+    pub(crate) fn leased_drill(&self) -> Result<Option<Drill>, ReadError> {
+        let Some(now_ms) = self.replica.now_ms() else { return Ok(None) };
+        Ok(self.running_drill()?.filter(|drill| now_ms < lease_end_ms(drill)))
     }
 
     /// The guards for the records of the members and their shares.

@@ -17,6 +17,7 @@ use conclave_proto::record::Member;
 use conclave_proto::v1::SealedCause;
 use conclave_seal::keyring::KeyringError;
 use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs};
+use conclave_store::ReadError;
 
 use crate::hosted::HostedDomain;
 
@@ -122,12 +123,12 @@ impl HostedDomain {
         // Only three root keys fit, and `insert` evicts the oldest key. A member that returns from
         // an absence may hold only the oldest valid key, so free another slot first. Drop the older
         // keys that the records do not list: such a dealing can no longer be committed.
-        if let Some(epochs) = self.share_epochs() {
+        if let Ok(Some(epochs)) = self.share_epochs() {
             self.credentials.retain(|held| held >= epoch || epochs.get(held).is_some());
         }
         let is_new = self.credentials.insert(epoch, root);
         // `retain` never removes the last root key, so an obsolete key may have survived until now.
-        if let Some(epochs) = self.share_epochs() {
+        if let Ok(Some(epochs)) = self.share_epochs() {
             self.drop_old_roots(&epochs, &seal);
         }
         if is_new {
@@ -167,7 +168,7 @@ impl HostedDomain {
         if newer.peek().is_none() {
             return Ok(None);
         }
-        let epochs = self.share_epochs();
+        let epochs = self.share_epochs()?;
         let is_valid = |epoch| epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
         match newer.find(|(epoch, _)| is_valid(*epoch)) {
             Some((_, root)) => self.decrypt_keyring(root).map(Some),
@@ -203,16 +204,18 @@ impl HostedDomain {
     /// name needs the newest root key, because a removed node keeps its older key. The same applies
     /// to members without a share in the complete dealing, because a removed machine may have had
     /// the name.
-    pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) {
-        let roster = self.roster();
+    pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) -> Result<(), ReadError> {
+        let roster = self.roster()?;
         let is_new = |member: &&Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
         let new = roster.share_holders().iter().filter(is_new).map(|member| &member.name);
+        let admissions = self.admissions()?;
         let removed = roster
             .removed_names()
             .iter()
-            .filter(|name| !self.is_member_or_admitted(name))
+            .filter(|name| roster.replicas(&admissions).all(|(member, _)| member.name != **name))
             .chain(new);
         self.credentials.set_removed(removed.cloned().collect(), epochs.newest().number);
+        Ok(())
     }
 
     /// Wipes the root keys of obsolete dealings. A root key newer than the records may come from a

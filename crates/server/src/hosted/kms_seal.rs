@@ -8,8 +8,10 @@ use conclave_pki::domain::SIGNED_KEY_LEN;
 use conclave_proto::v1::KmsSealStatus;
 use conclave_remote_kms::RemoteKms;
 use conclave_seal::{DomainId, SealId};
+use conclave_store::ReadError;
 
 use crate::hosted::HostedDomain;
+use crate::hosted::records::OrOmit;
 use crate::hosted::status_texts::NO_DOMAIN_ID;
 
 impl HostedDomain {
@@ -26,7 +28,9 @@ impl HostedDomain {
             )));
         }
         let sealing = self.kms_of(seal).and_then(|kms| kms.settings().sealing_domain());
-        if sealing.is_some_and(|id| self.all_ids().contains(&id)) {
+        if let Some(id) = sealing
+            && self.all_ids()?.contains(&id)
+        {
             return Err(precondition(
                 "seal.kms.domain is the node's own domain, which is closed when the node needs the key; use a key in another domain",
             ));
@@ -59,14 +63,14 @@ impl HostedDomain {
         status.credentials_on_data_disk =
             of_secret.is_some() && of_secret == device(&self.dir.path);
         let is_needed = |id: &DomainId| status.needed_domains.contains(&id.0.to_vec());
-        status.needs_own_domain = self.all_ids().iter().any(is_needed);
+        status.needs_own_domain = self.all_ids().or_omit().iter().any(is_needed);
         Some(status)
     }
 
     /// Every id that the domain has had. New operator shares bring a new id.
-    fn all_ids(&self) -> Vec<DomainId> {
-        let Some(operator) = self.operator_key() else { return vec![self.domain_id()] };
+    fn all_ids(&self) -> Result<Vec<DomainId>, ReadError> {
+        let Some(operator) = self.operator_key()? else { return Ok(vec![self.domain_id()]) };
         let keys = operator.identity.as_bytes().chunks(SIGNED_KEY_LEN);
-        keys.filter_map(|signed| signed.first_chunk().map(DomainId::from_public_key)).collect()
+        Ok(keys.filter_map(|signed| signed.first_chunk().map(DomainId::from_public_key)).collect())
     }
 }

@@ -16,7 +16,7 @@ use conclave_proto::seal::NodeRegions;
 use conclave_proto::v1::{PlacementStatus, SealedCause};
 use conclave_seal::Roster;
 use conclave_seal::membership::Placement;
-use conclave_store::View;
+use conclave_store::{ReadError, View};
 use tracing::{error, warn};
 
 use crate::data_dir::domain::DomainDir;
@@ -30,10 +30,10 @@ impl HostedDomain {
     }
 
     /// The placement, and whether the members meet its goal.
-    pub(crate) fn placement_status(&self) -> Option<PlacementStatus> {
-        let placement = self.placement()?;
-        let threshold = self.share_epochs().map_or(0, |epochs| epochs.newest().threshold);
-        Some(placement.assess(self.roster().voters(), threshold.into()))
+    pub(crate) fn placement_status(&self) -> Result<Option<PlacementStatus>, ReadError> {
+        let Some(placement) = self.placement() else { return Ok(None) };
+        let threshold = self.share_epochs()?.map_or(0, |epochs| epochs.newest().threshold);
+        Ok(Some(placement.assess(self.roster()?.voters(), threshold.into())))
     }
 
     /// Applies the current placement to the connections with other nodes.
@@ -58,28 +58,30 @@ impl HostedDomain {
     }
 
     /// This node's entry in the members record, as applied here.
-    pub(crate) fn own_member(&self) -> Option<Member> {
+    pub(crate) fn own_member(&self) -> Result<Option<Member>, ReadError> {
         find_member(&self.replica.view(), self.dir.raft_id)
     }
 
     /// The region in the member record of `view`, if the certificate has another region. Every
     /// decision asks, so the result is cached until the record changes.
-    pub(crate) fn other_region(&self, view: &impl View) -> Option<Arc<str>> {
+    pub(crate) fn other_region(&self, view: &impl View) -> Result<Option<Arc<str>>, ReadError> {
         let digest = view.digest(&Roster::RECORD);
         let cached = self.other_region.read().clone();
         if cached.0 == digest {
-            return cached.1;
+            return Ok(cached.1);
         }
-        let Some(member) = find_member(view, self.dir.raft_id) else { return cached.1 };
+        let Some(member) = find_member(view, self.dir.raft_id)? else { return Ok(cached.1) };
         let other = (member.region != self.region).then(|| Arc::from(member.region));
         *self.other_region.write() = (digest, other.clone());
-        other
+        Ok(other)
     }
 
     /// Stores the regions that the next start accepts. Call this method only with the root key.
     pub(crate) fn save_regions(&self) -> Result<(), DataDirError> {
         let certificate = self.region.clone();
-        let member = self.own_member().map_or_else(|| certificate.clone(), |it| it.region);
+        // The file keeps its last content while the record is unreadable.
+        let Ok(member) = self.own_member() else { return Ok(()) };
+        let member = member.map_or_else(|| certificate.clone(), |it| it.region);
         let regions = NodeRegions { certificate, member };
         if self.dir.regions().ok().flatten().as_ref() == Some(&regions) {
             return Ok(());
@@ -99,7 +101,8 @@ pub(crate) fn check_region(
 ) -> Result<(), String> {
     check_allowed(view, dir.raft_id, name, region)?;
     // A crash can leave the file older than the record.
-    if find_member(view, dir.raft_id).is_some_and(|member| member.region == region) {
+    let member = find_member(view, dir.raft_id).map_err(|error| error.to_string())?;
+    if member.is_some_and(|member| member.region == region) {
         return Ok(());
     }
     match dir.regions() {
@@ -114,13 +117,12 @@ pub(crate) fn check_region(
 /// Checks a member against the placement. A node with a pending recovery is no member yet, and
 /// its recovery checks the region.
 fn check_allowed(view: &impl View, raft_id: u64, name: &str, region: &str) -> Result<(), String> {
-    let (Some(placement), Some(member)) = (Placement::read(view), find_member(view, raft_id))
-    else {
+    let Some(placement) = Placement::read(view).filter(|it| !it.allows(region)) else {
         return Ok(());
     };
-    if placement.allows(region) {
+    let Some(member) = find_member(view, raft_id).map_err(|error| error.to_string())? else {
         return Ok(());
-    }
+    };
     let allowed: Vec<&str> = placement.regions().iter().map(String::as_str).collect();
     Err(format!(
         "its certificate has {}, but the allowed regions are {}. Restart {name} with a certificate that has {}",
@@ -162,8 +164,8 @@ pub(crate) fn set_region_command(name: &str, region: &str) -> String {
     }
 }
 
-fn find_member(view: &impl View, raft_id: u64) -> Option<Member> {
-    Roster::read(view)?.voter(raft_id).cloned()
+fn find_member(view: &impl View, raft_id: u64) -> Result<Option<Member>, ReadError> {
+    Ok(Roster::read(view)?.and_then(|roster| roster.voter(raft_id).cloned()))
 }
 
 #[cfg(test)]

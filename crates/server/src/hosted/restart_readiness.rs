@@ -7,7 +7,7 @@ use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
 use conclave_proto::v1::{NodeStatus, RestartReadiness, SealedCause};
 use conclave_seal::RaftId;
 use conclave_seal::restart_readiness::{Evidence, assess};
-use conclave_store::{Kind, RecordId, View, Write, newest_key_version};
+use conclave_store::{ReadError, View, Write, public};
 use prost::Message;
 
 use crate::config::Config;
@@ -24,9 +24,12 @@ impl HostedDomain {
         &self,
         config: &Config,
         nodes: &[NodeStatus],
-    ) -> Option<RestartReadiness> {
-        let (operator, dealing) = (self.operator_key()?, self.share_epochs()?.complete);
-        let roster = self.known_roster()?;
+    ) -> Result<Option<RestartReadiness>, ReadError> {
+        let Some(operator) = self.operator_key()? else { return Ok(None) };
+        let Some(dealing) = self.share_epochs()?.map(|epochs| epochs.complete) else {
+            return Ok(None);
+        };
+        let Some(roster) = self.known_roster()? else { return Ok(None) };
         let members = roster.share_holders();
         let holder = |member: &Member| {
             let raft_id = RaftId(member.raft_id);
@@ -39,18 +42,19 @@ impl HostedDomain {
             failing.push(self.raft_id().0);
         }
         let now_ms = self.best_time_ms();
-        let mut proofs: ShareProofs = self.public_record(Kind::ShareProofs).unwrap_or_default();
+        let mut proofs: ShareProofs =
+            self.public_record(&public::SHARE_PROOFS)?.unwrap_or_default();
         for check in &mut proofs.nodes {
             if check.result() == ShareCheckResult::Unwrapped && failing.contains(&check.raft_id) {
                 check.set_result(ShareCheckResult::HsmFailed);
                 check.checked_ms = now_ms;
             }
         }
-        let key_version_after = newest_key_version::read(&self.replica.view());
-        let journal = read_journal_status(&self.replica.view());
+        let key_version_after = self.public_record(&public::NEWEST_KEY_VERSION)?;
+        let journal = read_journal_status(&self.replica.view())?;
         // The journal has the newer versions then, and reports those that wait.
-        let is_journaled = JournalTerms::read(&self.replica.view()).is_some()
-            && journal.as_ref().is_some_and(|journal| !journal.awaits_backup);
+        let is_journaled =
+            JournalTerms::read(&self.replica.view())?.is_some() && !journal.awaits_backup;
         let readiness = assess(&Evidence {
             now_ms,
             proof_age_ms_max: millis(config.restart_readiness.proof_age_max),
@@ -60,11 +64,11 @@ impl HostedDomain {
             holders: members.iter().filter_map(holder).collect(),
             nodes_needed: usize::from(dealing.threshold).max(members.len() / 2 + 1),
             proofs,
-            backups: self.public_record(Kind::Backups).unwrap_or_default(),
+            backups: self.public_record(&public::VERIFIED_BACKUPS)?.unwrap_or_default(),
             last_recovery: roster.last_recovery(),
             key_version_after: key_version_after.filter(|_| !is_journaled),
         });
-        Some(RestartReadiness { journal, ..readiness })
+        Ok(Some(RestartReadiness { journal: Some(journal), ..readiness }))
     }
 
     /// The cluster time, or the local clock without a quorum. After a restart, the cluster time of
@@ -77,12 +81,11 @@ impl HostedDomain {
     /// Prepares a guarded change of the share proofs. An unreadable record counts as empty, because
     /// operators and nodes can repeat every proof.
     pub(crate) fn edit_share_proofs(&self, edit: impl FnOnce(&mut ShareProofs)) -> (Write, Guards) {
-        let id = RecordId::singleton(Kind::ShareProofs);
-        let (blob, guard) = {
+        let id = public::SHARE_PROOFS.id;
+        let (proofs, guard) = {
             let view = self.replica.view();
-            (view.blob(&id).ok().flatten(), view.guard(&id))
+            (public::SHARE_PROOFS.read(&view).unwrap_or(None), view.guard(&id))
         };
-        let proofs = blob.and_then(|blob| ShareProofs::decode(blob.as_ref()).ok());
         let mut proofs = proofs.unwrap_or_default();
         edit(&mut proofs);
         (Write::put(id, proofs.encode_to_vec()), Guards::from([(id, guard)]))

@@ -1,6 +1,7 @@
 //! What the records say about fences and recoveries.
 
 use conclave_seal::membership::{Placement, SurvivalGoal};
+use conclave_store::ReadError;
 
 use crate::hosted::HostedDomain;
 
@@ -14,18 +15,19 @@ impl HostedDomain {
         let unapplied = unapplied.filter(|write| write.log_index > applied);
         let mut placements =
             unapplied.map(|write| Placement::from_blob(&write.blob)).chain(self.placement());
-        placements.any(|it| it.goal() == Some(SurvivalGoal::Standby)) && !self.is_recovery_pending()
+        placements.any(|it| it.goal() == Some(SurvivalGoal::Standby))
+            && (!self.is_recovery_pending() || self.known_roster().is_err())
     }
 
     /// The *recovery time*: when operators last recovered, restored or promoted the domain, as Unix
     /// time. 0: never.
-    pub(crate) fn recovery_ms(&self) -> u64 {
+    pub(crate) fn recovery_ms(&self) -> Result<u64, ReadError> {
         if let Some(recovery_ms) = self.final_recovery_ms.get() {
-            return *recovery_ms;
+            return Ok(*recovery_ms);
         }
         // An open node has caught up, and only a node's own recovery changes the time.
         let is_final = self.is_open() && !self.is_recovery_pending();
-        let recovery_ms = self.roster().last_recovery().time_ms;
-        if is_final { *self.final_recovery_ms.get_or_init(|| recovery_ms) } else { recovery_ms }
+        let recovery_ms = self.roster()?.last_recovery().time_ms;
+        Ok(if is_final { *self.final_recovery_ms.get_or_init(|| recovery_ms) } else { recovery_ms })
     }
 }

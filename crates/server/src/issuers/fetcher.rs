@@ -135,7 +135,7 @@ impl Fetcher {
         if !self.slot.is_wanted() {
             return Ok(POLL_INTERVAL);
         }
-        let roster = self.hosted.roster();
+        let roster = self.hosted.roster()?;
         let leader = self.hosted.replica.status().leader.and_then(|id| roster.voter(id));
         let leader = leader.filter(|leader| leader.raft_id != self.hosted.raft_id().0);
         let leader = leader.ok_or_else(|| unavailable("there is no leader"))?;

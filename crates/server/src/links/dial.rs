@@ -77,7 +77,8 @@ pub(super) async fn dial(
     let message = link_message(&exporter, peer.ids[0]);
     let proof = hosted.with_keyring(|keyring| Some(keyring?.identity_key().sign(&message)));
     let proof = proof.ok_or("this node is sealed")?;
-    let sender = Sender { name: hosted.domain_name(), proof, recovery_ms: hosted.recovery_ms() };
+    let recovery_ms = hosted.recovery_ms().map_err(|_| "this node cannot read its members")?;
+    let sender = Sender { name: hosted.domain_name(), proof, recovery_ms };
     let encoded = sender.encode_to_vec();
     let len = u16::try_from(encoded.len()).expect("a proof has at most 255 keys of 96 bytes");
     let frame = [&len.to_be_bytes()[..], &encoded].concat();

@@ -67,10 +67,10 @@ pub(super) fn check_usable(link: &LinkInfo, peer: &LinkPeer) -> Result<(), Reque
 /// Our greeting for the domain `name`.
 pub(super) fn own_greeting(hosted: &HostedDomain, name: &str) -> Result<Greeting, RequestError> {
     let greeting = look_up(hosted, |ctx| links::own_greeting(ctx, name))?;
-    let roster = hosted.roster();
+    let roster = hosted.roster()?;
     let voters = roster.voters().iter().take(ENDPOINTS_MAX);
     let endpoints = voters.map(|member| format!("https://{}", member.api)).collect();
-    Ok(Greeting { endpoints, recovery_ms: hosted.recovery_ms(), ..greeting })
+    Ok(Greeting { endpoints, recovery_ms: hosted.recovery_ms()?, ..greeting })
 }
 
 /// Checks the greeting of `peer`, and commits its news.

@@ -149,7 +149,7 @@ pub(crate) async fn add_nodes(
         // Check the admission after the encryption. A concurrent removal of this node deals a new
         // root key, and the removed node must not receive the new key.
         let is_this = |it: &Admission| it.admission_key == description.admission_key;
-        if !hosted.admissions().admissions.iter().any(is_this) {
+        if !hosted.admissions()?.admissions.iter().any(is_this) {
             return Err(precondition(format!("{} was removed during its admission", new.name)));
         }
         let request = AdmitRequest { domain_id, raft_id, root_key };
@@ -201,9 +201,9 @@ async fn catch_up(
         // Read the guards first. The leader then refuses if the check below is out of date.
         let records = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
         let guards = records.map(|id| (id, hosted.replica.view().guard(&id))).into();
-        let admissions = hosted.admissions();
+        let admissions = hosted.admissions()?;
         if !hosted
-            .roster()
+            .roster()?
             .replicas(&admissions)
             .any(|(it, _)| it.name == *name && it.enrolment_key == joiner.enrolment_key)
         {
@@ -239,7 +239,7 @@ async fn promote_to_voters(
     let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();
     next.add_voters(joiners);
     let change =
-        DealingChange::members_change(procedure.newest_epoch(), next, members_guard, must_store);
+        DealingChange::members_change(procedure.newest_epoch()?, next, members_guard, must_store);
     procedure.deal(DealingChange { is_last_step: true, ..change }).await.map(drop)
 }
 

@@ -63,7 +63,7 @@ impl AdminProcedure<'_> {
             domain: self.hosted.domain_id(),
             roster: self.roster()?,
             placement: self.hosted.placement(),
-            admissions: self.hosted.admissions(),
+            admissions: self.hosted.admissions()?,
             applied_index,
         };
         let verdict = check_admission(&records, request, self.change_time_ms())
@@ -106,7 +106,7 @@ impl AdminProcedure<'_> {
             (description.raft_id, description.admission_key.clone());
         let added_ms = self.change_time_ms();
         let member = Member { added_ms, ..member_record(&new.peer, 0, description) };
-        let mut admissions: Admissions = self.hosted.admissions();
+        let mut admissions: Admissions = self.hosted.admissions()?;
         let is_displaced =
             |it: &mut Admission| it.member.as_ref().is_none_or(|it| it.name == new.name);
         let mut writes = Vec::new();

@@ -116,12 +116,12 @@ pub(crate) async fn enter_as_learner(
         ));
     }
     if let Some(hosted) = node.hosted() {
-        if !hosted.is_member_or_admitted(caller) {
+        if !hosted.is_member_or_admitted(caller)? {
             return Err(permission_denied(format!("{caller} is no member of this domain")));
         }
         // A new admission replaces an interrupted admission or an ended membership. A Raft id is
         // never reused.
-        let is_member = hosted.is_member() && !hosted.has_removed(&node.name);
+        let is_member = hosted.is_member()? && !hosted.has_removed(&node.name)?;
         // A member opens only with its share. A learner trusts only the root key of this call,
         // because an earlier key may come from an attacker.
         if is_resumed {

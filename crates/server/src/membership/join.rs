@@ -87,5 +87,5 @@ impl JoinTokenFile {
 }
 
 fn is_member(node: &Node) -> bool {
-    node.hosted().is_some_and(|hosted| hosted.is_member())
+    node.hosted().is_some_and(|hosted| matches!(hosted.is_member(), Ok(true)))
 }

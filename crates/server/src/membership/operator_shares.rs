@@ -135,14 +135,14 @@ pub(crate) async fn commit_operator_shares(
     let operators = Some(operators);
     let change = DealingChange {
         operators,
-        ..DealingChange::deal_to(procedure.newest_epoch(), members, members_guard)
+        ..DealingChange::deal_to(procedure.newest_epoch()?, members, members_guard)
     };
     let epoch = procedure.deal(change).await?;
     // The former operators can decrypt all records under the old domain key, including future
     // writes.
     let deadline = Instant::now() + STEP_TIMEOUT;
     rotate_domain_key_while(hosted, domain_key_due, deadline).await.map_err(unfinished)?;
-    let missing = members_without_share(hosted);
+    let missing = members_without_share(hosted).map_err(|error| unfinished(error.into()))?;
     Ok(DealtOperatorShares { share_epoch: epoch.0, missing, ..Default::default() })
 }
 

@@ -10,6 +10,7 @@ use conclave_proto::record::Member;
 
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
+use crate::hosted::records::OrOmit;
 use crate::hosted::region::{describe, set_region_command};
 use crate::node::Node;
 
@@ -18,7 +19,7 @@ pub(crate) const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Raises a finding for each difference, and clears the other findings.
 pub(crate) fn compare_own_record(node: &Node, hosted: &HostedDomain) {
-    let Some(recorded) = hosted.own_member() else { return };
+    let Some(recorded) = hosted.own_member().or_omit() else { return };
     let mut running = node.member_record(recorded.raft_id);
     // Operators choose the peer address at the admission. Only an explicit setting can contradict.
     if running.peer == node.config.peer.listen.to_string() {

@@ -21,7 +21,7 @@ use futures::future::try_join_all;
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::execute::commit::wait_applied;
-use crate::hosted::records::Guards;
+use crate::hosted::records::{Guards, OrOmit};
 use crate::hosted::region::describe;
 use crate::status::{fetch_member_status, local_status};
 
@@ -100,7 +100,7 @@ pub(crate) async fn set_placement(
     if hosted.replica.persist_commit_index(deadline).await.is_err() {
         tracing::warn!("after a crash, this node may use the old regions until it is open");
     }
-    Ok(SetPlacementResponse { placement: hosted.placement_status(), moved })
+    Ok(SetPlacementResponse { placement: hosted.placement_status().or_omit(), moved })
 }
 
 impl AdminProcedure<'_> {
@@ -135,14 +135,14 @@ fn check_settled(procedure: &AdminProcedure<'_>) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
     let level = hosted.feature_level();
     Feature::Regions.require(level).map_err(|too_early| precondition(too_early.to_string()))?;
-    let mut admitted = hosted.admissions().admissions.into_iter().filter_map(|it| it.member);
+    let mut admitted = hosted.admissions()?.admissions.into_iter().filter_map(|it| it.member);
     if let Some(Member { name, .. }) = admitted.next() {
         return Err(precondition(format!(
             "{name} is admitted, but is no voter yet; finish its `conclave node add`, or run `conclave node remove {name}`"
         )));
     }
-    let epochs = hosted.share_epochs().ok_or(StepError::Conflict)?;
-    let roster = hosted.roster();
+    let epochs = hosted.share_epochs()?.ok_or(StepError::Conflict)?;
+    let roster = hosted.roster()?;
     let newest = epochs.newest().number.0;
     if let Some(name) =
         roster.removed_names().iter().find(|it| roster.may_know_root_key(it, newest))
@@ -156,7 +156,7 @@ fn check_settled(procedure: &AdminProcedure<'_>) -> Result<(), RequestError> {
             "a new root key is pending; open the nodes that `conclave status` names, and repeat the command",
         ));
     }
-    if hosted.running_drill().is_some() {
+    if hosted.running_drill()?.is_some() {
         return Err(precondition("a drill is running; repeat the command after its end"));
     }
     Ok(())

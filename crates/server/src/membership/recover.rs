@@ -33,7 +33,7 @@ use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
 use conclave_seal::{EpochNumber, Keyring, OperatorKey, OperatorKeyRecord, dealing};
-use conclave_store::{AuditStart, Kind, RecordId, View, Write, feature_level};
+use conclave_store::{AuditStart, Kind, ReadError, RecordId, View, Write, feature_level};
 use prost::Message;
 use tracing::{info, warn};
 
@@ -134,7 +134,7 @@ pub(crate) async fn recover_with_shares(
     let RestoreOutcome { restored_keys, restored_stored_keys, skipped_keys, lost_aliases } =
         hosted.journal.restore_outcome();
     let state = hosted.state().as_str().to_owned();
-    let clients_held = hosted.clients_held_since_ms().is_some();
+    let clients_held = hosted.clients_held_since_ms()?.is_some();
     Ok(RecoveredNode {
         state,
         share_epoch: share_epoch.0,
@@ -261,7 +261,7 @@ async fn become_sole_member(
     let acknowledged = BTreeMap::from([(me, seal)]);
     let mut writes =
         dealt.writes(&acknowledged, true).map_err(|error| unavailable(error.to_string()))?;
-    let recovery = sign_recovery(hosted, shares);
+    let recovery = sign_recovery(hosted, shares)?;
     // The recovered records may not know that a join token was used, so all earlier approvals end.
     let theft_ms = hosted.replica.own_clock_ms();
     let mut roster = before.recovered(member, recovery);
@@ -353,11 +353,17 @@ fn recovery_extras(
 }
 
 /// Signs the approvals of the recovery, as evidence for the nodes of the old group.
-fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedApproval> {
+fn sign_recovery(
+    hosted: &HostedDomain,
+    shares: &[OperatorShare],
+) -> Result<Vec<SignedApproval>, ReadError> {
     let action = Action::RecoverDomain(RecoverDomain { raft_id: hosted.raft_id().0 });
     // Clients refuse a group with an earlier recovery time, so the time grows despite a slow clock.
-    let now_ms = hosted.replica.own_clock_ms().max(hosted.recovery_ms() + 1);
-    shares.iter().map(|share| approval::sign(&action, share, now_ms, VALID_MS_DEFAULT)).collect()
+    let now_ms = hosted.replica.own_clock_ms().max(hosted.recovery_ms()? + 1);
+    Ok(shares
+        .iter()
+        .map(|share| approval::sign(&action, share, now_ms, VALID_MS_DEFAULT))
+        .collect())
 }
 
 /// Describes the source of the recovery for the audit log.

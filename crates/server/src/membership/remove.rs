@@ -56,7 +56,7 @@ pub(crate) async fn remove_node(
             "{name} was added after this request began, and stays; to remove the new {name}, use a new request id"
         )));
     }
-    if hosted.has_removed(name) && !hosted.is_member_or_admitted(name) {
+    if hosted.has_removed(name)? && !hosted.is_member_or_admitted(name)? {
         // An earlier removal or replacement may have stopped half-way.
         procedure.end_approvals(name).await?;
         if !procedure.may_know_root_key(name)? {
@@ -79,7 +79,7 @@ impl AdminProcedure<'_> {
         theft: Option<TheftDealing>,
         accepts_audit_loss: bool,
     ) -> Result<EpochNumber, RequestError> {
-        let newest = self.newest_epoch();
+        let newest = self.newest_epoch()?;
         let is_last_step = self.action == AdminAction::RemoveNode;
         let (mut next, members_guard) = self.roster_with_guard()?;
         // A removal ends all approvals and join tokens for the name, but a replacement still needs
@@ -89,8 +89,8 @@ impl AdminProcedure<'_> {
         let Some(leaving) = next.remove_voter(name, since_ms) else {
             let was_admitted = self.revoke_admission(name).await?;
             // An earlier removal may have stopped half-way.
-            let is_repeated =
-                theft.is_some() && self.hosted.has_removed(name) || self.may_know_root_key(name)?;
+            let is_repeated = theft.is_some() && self.hosted.has_removed(name)?
+                || self.may_know_root_key(name)?;
             if !was_admitted && !is_repeated {
                 let message = format!("{name} is not a member; see `conclave node list`");
                 return Err(precondition(message));
@@ -176,7 +176,7 @@ impl AdminProcedure<'_> {
     /// Whether the admission of `name` was revoked, and no new root key has followed.
     fn may_know_root_key(&self, name: &str) -> Result<bool, RequestError> {
         let epochs =
-            self.hosted.share_epochs().ok_or_else(|| unavailable("no share epoch known here"))?;
+            self.hosted.share_epochs()?.ok_or_else(|| unavailable("no share epoch known here"))?;
         Ok(self.roster()?.may_know_root_key(name, epochs.newest().number.0))
     }
 
@@ -186,7 +186,7 @@ impl AdminProcedure<'_> {
         let replica = &self.hosted.replica;
         let admissions_id = RecordId::singleton(Kind::Admissions);
         let admissions_guard = replica.view().guard(&admissions_id);
-        let mut admissions = self.hosted.admissions();
+        let mut admissions = self.hosted.admissions()?;
         let is_this = |it: &mut Admission| it.member.as_ref().is_some_and(|it| it.name == name);
         let removed: Vec<Admission> = admissions.admissions.extract_if(.., is_this).collect();
         if removed.is_empty() {

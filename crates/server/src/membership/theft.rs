@@ -25,7 +25,7 @@ use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::{DealingState, EpochNumber, RaftId};
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{Kind, ReadError, RecordId, View};
 use futures::future::join_all;
 
 use crate::admin::dealing::TheftDealing;
@@ -132,7 +132,7 @@ impl AdminProcedure<'_> {
         epoch: EpochNumber,
     ) -> Result<DealtOperatorShares, RequestError> {
         let hosted = self.hosted;
-        if hosted.is_member_or_admitted(name) || !self.records_match_dealing(epoch) {
+        if hosted.is_member_or_admitted(name)? || !self.records_match_dealing(epoch)? {
             return Err(unavailable(
                 "this node has not applied the removal, or the records changed in the meantime; run the command again",
             ));
@@ -140,9 +140,13 @@ impl AdminProcedure<'_> {
         // The thief can read every record under the present domain key, also from later copies of
         // disks.
         let deadline = Instant::now() + STEP_TIMEOUT;
-        let known = current_domain_key(hosted);
-        rotate_domain_key_while(hosted, |hosted| current_domain_key(hosted) == known, deadline)
-            .await?;
+        let known = current_domain_key(hosted)?;
+        rotate_domain_key_while(
+            hosted,
+            |hosted| Ok(current_domain_key(hosted)? == known),
+            deadline,
+        )
+        .await?;
         let missing = self.wait_for_proofs(deadline).await?;
         self.retire_issuing_ca().await?;
         let deleted_access_keys = self.delete_access_keys().await?;
@@ -180,10 +184,10 @@ impl AdminProcedure<'_> {
 
     /// Whether the records contain the dealing of this node and no other dealing. The thief may
     /// have led the domain during the commit, and may have written other records.
-    fn records_match_dealing(&self, epoch: EpochNumber) -> bool {
+    fn records_match_dealing(&self, epoch: EpochNumber) -> Result<bool, ReadError> {
         let hosted = self.hosted;
-        let (Some(dealings), Some(operators)) = (hosted.dealings(), hosted.operator_key()) else {
-            return false;
+        let (Some(dealings), Some(operators)) = (hosted.dealings()?, hosted.operator_key()?) else {
+            return Ok(false);
         };
         let DealingState { epochs, last_dealt, .. } = dealings;
         let is_alone = epochs.pending.is_none() && last_dealt == epoch;
@@ -192,10 +196,10 @@ impl AdminProcedure<'_> {
         let is_dealt = seal.dealing(epoch).is_some_and(|dealing| {
             (epochs.complete.number, epochs.complete.root_check) == (epoch, dealing.root_check)
         });
-        is_alone
+        Ok(is_alone
             && holds_root
             && is_dealt
-            && seal.matches_signed_operator(epoch, &operators) == Some(true)
+            && seal.matches_signed_operator(epoch, &operators) == Some(true))
     }
 
     /// Waits until a majority has proved to hold the new root key, and all members that answer have
@@ -205,7 +209,7 @@ impl AdminProcedure<'_> {
         let AdminProcedure { node, hosted, .. } = *self;
         let rotated_at = hosted.replica.view().state().head().size;
         loop {
-            let roster = hosted.roster();
+            let roster = hosted.roster()?;
             let members = roster.voters();
             let others = members.iter().filter(|member| member.name != node.name);
             let calls = others.map(async |member| {

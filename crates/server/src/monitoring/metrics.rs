@@ -13,6 +13,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::hosted::HostedDomain;
+use crate::hosted::records::OrOmit;
 use crate::monitoring::audit_metrics::register_audit;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::monitoring::issuers::register_issuers;
@@ -125,7 +126,7 @@ fn register_replica(registry: &mut Registry, hosted: &HostedDomain, has_quorum: 
 
 /// Only the leader counts and reports the records to re-encrypt.
 fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
-    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).or_omit();
     let Some(epochs) = epochs else { return };
     let keys = Unit::Other("keys".to_owned());
     let older = i64::try_from(epochs.older.len()).unwrap_or(i64::MAX);

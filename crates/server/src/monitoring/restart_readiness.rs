@@ -7,6 +7,7 @@ use prometheus_client::registry::Registry;
 
 use crate::config::Config;
 use crate::hosted::HostedDomain;
+use crate::hosted::records::OrOmit;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 
 pub(super) fn register_restart_readiness(
@@ -14,7 +15,7 @@ pub(super) fn register_restart_readiness(
     hosted: &HostedDomain,
     config: &Config,
 ) {
-    let Some(readiness) = hosted.restart_readiness(config, &[]) else { return };
+    let Some(readiness) = hosted.restart_readiness(config, &[]).or_omit() else { return };
     let ways = WAYS.map(|way| (label("way", way), readiness.ways.iter().any(|it| it == way)));
     gauges(registry, "restart_way_bool", "1 if the domain could open again in this way", ways);
     let losses = readiness.single_losses.iter().map(|loss| (label("loss", loss), true));

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use conclave_store::ReadError;
 use tracing::{info, warn};
 
 use crate::admin::drain::{Candidate, is_leader, probe_voters};
@@ -25,12 +26,13 @@ pub(super) async fn keep_leader_at_home(DomainHost { node, hosted }: DomainHost)
     let mut watch = HomeWatch::default();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let mut situation = Situation::read(&hosted);
+        let Ok(mut situation) = Situation::read(&hosted) else { continue };
         let mut candidates = Vec::new();
         if situation.should_hand_over() {
             candidates = probe_voters(&node, &hosted, |is_home| is_home).await;
             // A silent voter delays the probes by seconds.
-            situation = Situation::read(&hosted);
+            let Ok(later) = Situation::read(&hosted) else { continue };
+            situation = later;
         }
         let mut failure = None;
         if let Some(target) = watch.choose(Instant::now(), situation, &candidates) {
@@ -71,10 +73,10 @@ struct Situation {
 }
 
 impl Situation {
-    fn read(hosted: &HostedDomain) -> Self {
+    fn read(hosted: &HostedDomain) -> Result<Self, ReadError> {
         let status = hosted.replica.status();
         let placement = hosted.placement();
-        let roster = hosted.roster();
+        let roster = hosted.roster()?;
         let region = status.leader.and_then(|id| roster.voter(id)).map(|it| it.region.as_str());
         let leader = match placement.as_ref().and_then(|placement| placement.home()) {
             None => Leader::InPlace,
@@ -82,11 +84,11 @@ impl Situation {
             Some(_) if is_leader(hosted) => Leader::ThisNodeAway,
             Some(_) => Leader::Other,
         };
-        Self {
+        Ok(Self {
             leader,
-            is_drill_running: hosted.running_drill().is_some(),
-            is_changing_members: status.is_joint || !hosted.admissions().admissions.is_empty(),
-        }
+            is_drill_running: hosted.running_drill()?.is_some(),
+            is_changing_members: status.is_joint || !hosted.admissions()?.admissions.is_empty(),
+        })
     }
 
     fn should_hand_over(self) -> bool {

@@ -32,6 +32,7 @@ use crate::execute::accounts::refresh_account_table;
 use crate::execute::system_events::{SystemEvent, commit_event};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
+use crate::hosted::records::OrOmit;
 use crate::hosted::status_texts::{EXCLUDED, REMOVED};
 use crate::node::domain_host::DomainHost;
 use crate::reconcile::leader_health::LeaderHealth;
@@ -123,24 +124,25 @@ fn follow_records(
     }
     hosted.seal_if_foreign();
     let is_other_dealing = (epoch, counter) != (observed.epoch, observed.counter);
+    // An unreadable record does not count as observed, so the next round tries again.
     if operator != observed.operator
-        && let Some(record) = hosted.operator_key()
+        && let Ok(Some(record)) = hosted.operator_key()
     {
         hosted.seal().on_operator_key_changed(record);
         observed.operator = operator;
     }
     if (epoch, members) != (observed.epoch, observed.members)
-        && let Some(record) = hosted.share_epochs()
+        && let Ok(Some(record)) = hosted.share_epochs()
+        && hosted.refuse_removed(&record).is_ok()
     {
-        hosted.refuse_removed(&record);
         observed.members = members;
     }
     if epoch != observed.epoch
-        && let Some(record) = hosted.share_epochs()
+        && let Ok(Some(record)) = hosted.share_epochs()
     {
         let effects = hosted.seal().on_epochs_changed(record.clone());
         hosted.drop_old_roots(&record, &hosted.seal());
-        let theft_ms = hosted.known_roster().map(|roster| roster.theft_ms());
+        let theft_ms = hosted.known_roster().map_or(observed.theft_ms, |it| Some(it?.theft_ms()));
         // After a theft or a recovery, reset the votes and log ends that the rollback detector has
         // recorded for the other nodes.
         if observed.theft_ms.is_some_and(|known| Some(known) != theft_ms) {
@@ -154,13 +156,13 @@ fn follow_records(
         if lost_its_share {
             warn!("this node holds no share any more: all keys wiped");
             hosted.wipe();
-            match hosted.is_member() {
+            match hosted.is_member().or_omit() {
                 true => hosted.set_obstacle(SealedCause::NoShare, EXCLUDED),
                 false => hosted.set_obstacle(SealedCause::Removed, REMOVED),
             }
         }
     }
-    if is_other_dealing && let Some(dealings) = hosted.dealings() {
+    if is_other_dealing && let Ok(Some(dealings)) = hosted.dealings() {
         let effects = hosted.seal().drop_abandoned_shares(&dealings);
         apply_effects(hosted, effects)?;
         observed.counter = counter;

@@ -8,6 +8,7 @@ mod home_leader;
 mod key_catalog;
 mod keyring;
 mod leader_health;
+mod record_check;
 mod reencrypt;
 mod removal_check;
 mod renewal;
@@ -63,6 +64,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
     tasks.every("activity", SAMPLE_INTERVAL, both(), sample_activity);
+    tasks.every("record check", record_check::INTERVAL, both(), record_check::check_records);
     tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
     tasks.every("audit history", HISTORY_REPORT_INTERVAL, both(), |host| async move {
         host.hosted.report_history(&host.node.findings);

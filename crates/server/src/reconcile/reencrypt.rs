@@ -98,7 +98,7 @@ async fn step(
 
     let status = hosted.replica.status();
     let is_open_leader = hosted.is_open() && status.leader == Some(status.raft_id);
-    if is_open_leader && domain_key_due(hosted) {
+    if is_open_leader && domain_key_due(hosted)? {
         match rotate_domain_key(hosted).await {
             Ok(()) => return Ok(NextDelay::Proportional),
             // Rotation fails at `DOMAIN_KEYS_MAX`. Continue, because a retirement frees a slot.

@@ -59,9 +59,12 @@ pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>
 /// Returns a cause if most other members refuse this node, or if a member was recovered. Only
 /// open nodes of the domain count: a thief of TLS keys must not be able to trigger a wipe.
 async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<SealedCause> {
-    let roster = hosted.known_roster().filter(|_| !hosted.is_recovery_pending())?;
-    let recoveries =
-        RecoveryCheck::new(hosted.domain_id(), hosted.raft_id(), &roster, hosted.operator_key()?);
+    // Only readable records can prove a removal.
+    let (Ok(roster), Ok(operator)) = (hosted.known_roster(), hosted.operator_key()) else {
+        return None;
+    };
+    let roster = roster.filter(|_| !hosted.is_recovery_pending())?;
+    let recoveries = RecoveryCheck::new(hosted.domain_id(), hosted.raft_id(), &roster, operator?);
     let mut voters = Vec::new();
     for member in roster.voters().iter().filter(|it| it.raft_id != hosted.raft_id().0) {
         voters.push(ask_voter(node, hosted, &recoveries, member));

@@ -15,7 +15,7 @@ use conclave_api::error::RequestError;
 use conclave_input::time::DAY_MS;
 use conclave_kms::{Caller, Request};
 use conclave_proto::seal::Approval;
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{Kind, ReadError, RecordId, View};
 use prost::Message;
 use tracing::{debug, info, warn};
 
@@ -96,7 +96,7 @@ async fn run_action(
     let Some(request) = scheduled_request(hosted, &caller, due, passed_ms)? else {
         return Ok(None);
     };
-    if request.ends_waiting_period() && is_recently_recovered(hosted, passed_ms) {
+    if request.ends_waiting_period() && is_recently_recovered(hosted, passed_ms)? {
         return Ok(None);
     }
     let counters = &node.request_counters;
@@ -104,10 +104,10 @@ async fn run_action(
     Ok(done.reply.is_ok().then(|| request.action().name()))
 }
 
-fn is_recently_recovered(hosted: &HostedDomain, passed_ms: u64) -> bool {
-    let roster = hosted.roster();
+fn is_recently_recovered(hosted: &HostedDomain, passed_ms: u64) -> Result<bool, ReadError> {
+    let roster = hosted.roster()?;
     let approval =
         roster.recovery().first().and_then(|signed| Approval::decode(&*signed.approval).ok());
-    hosted.is_recovery_pending()
-        || approval.is_some_and(|it| passed_ms < it.signed_ms.saturating_add(RECOVERY_GRACE_MS))
+    Ok(hosted.is_recovery_pending()
+        || approval.is_some_and(|it| passed_ms < it.signed_ms.saturating_add(RECOVERY_GRACE_MS)))
 }

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::RequestError;
 use conclave_audit::action::AuditAction;
-use conclave_proto::record::{NodeShareCheck, ShareCheckResult, ShareProofs};
+use conclave_proto::record::{NodeShareCheck, ShareCheckResult};
 use conclave_seal::{EpochNumber, SealId, SealKind};
-use conclave_store::Kind;
+use conclave_store::public;
 use conclave_transport::wait_while_isolated;
 use tracing::{debug, error, info};
 
@@ -51,7 +51,10 @@ pub(super) async fn run_share_checks(DomainHost { node, hosted }: DomainHost) {
     let mut last_refresh: Option<(Option<SealId>, Instant)> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if !hosted.is_open() || !hosted.replica.has_quorum() || !hosted.is_member() {
+        if !hosted.is_open()
+            || !hosted.replica.has_quorum()
+            || !matches!(hosted.is_member(), Ok(true))
+        {
             continue;
         }
         let seal = hosted.seal().newest_seal();
@@ -101,7 +104,8 @@ async fn record_check(
 ) -> Result<(), RequestError> {
     let (result, reason) = checked.map_or_else(|failure| failure, |result| (result, String::new()));
     let (raft_id, checked_ms) = (hosted.raft_id().0, hosted.best_time_ms());
-    let proofs: ShareProofs = hosted.public_record(Kind::ShareProofs).unwrap_or_default();
+    // As in `edit_share_proofs`, a new proof replaces an unreadable record.
+    let proofs = hosted.public_record(&public::SHARE_PROOFS).unwrap_or(None).unwrap_or_default();
     let recorded = proofs.nodes.iter().find(|check| check.raft_id == raft_id);
     let has_changed = recorded.map_or(ShareCheckResult::Intact, |it| it.result()) != result;
     let is_aging = result == ShareCheckResult::Unwrapped
@@ -117,7 +121,7 @@ async fn record_check(
     } else if has_changed {
         info!("this node's share has passed its check");
     }
-    let roster = hosted.roster();
+    let roster = hosted.roster()?;
     let (write, guards) = hosted.edit_share_proofs(|proofs| {
         let is_member = |id| roster.voter(id).is_some();
         proofs.nodes.retain(|check| check.raft_id != raft_id && is_member(check.raft_id));

@@ -138,7 +138,7 @@ async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestErro
 /// Sends the encrypted root key of the pending dealing to each member that has not acknowledged a
 /// share. The member derives its share from the root key.
 async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
-    let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
+    let Some(pending) = hosted.share_epochs()?.and_then(|epochs| epochs.pending) else {
         return Ok(());
     };
     // This dealing removed a stolen node. The thief has the old root key, and can pass for any
@@ -152,7 +152,7 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     let Some(plan) = plan else { return Ok(()) };
     let pending = &plan.dealing;
     let missing: Vec<RaftId> = pending.unacknowledged().collect();
-    let roster = hosted.roster();
+    let roster = hosted.roster()?;
     let members = roster.voters();
     let waiting = members.iter().filter(|member| missing.contains(&RaftId(member.raft_id)));
     let deliver = async |member: &Member| {
@@ -183,7 +183,7 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
 /// Completes the pending dealing after the last acknowledgement.
 async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let is_due = |epoch: &ShareEpoch| epoch.unacknowledged().next().is_none();
-    let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
+    let pending = hosted.share_epochs()?.and_then(|epochs| epochs.pending);
     if !pending.as_ref().is_some_and(is_due) {
         return Ok(());
     }

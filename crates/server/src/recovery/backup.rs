@@ -8,8 +8,7 @@ use conclave_proto::record::Domain;
 use conclave_proto::v1::CertificateInfo;
 use conclave_replica::recovery::{Source, read_keeping};
 use conclave_seal::{Keyring, OperatorKeyRecord};
-use conclave_store::{Kind, RecordId, View};
-use prost::Message;
+use conclave_store::{Kind, public};
 use zeroize::Zeroizing;
 
 use crate::recovery::error::RecoverError;
@@ -29,8 +28,7 @@ pub fn open_backup(
     operator_shares: &[Zeroizing<String>],
 ) -> Result<Keyring, RecoverError> {
     let manifest = signed.unauthenticated();
-    let blob = backup.keys.blob(&RecordId::singleton(Kind::OperatorKey)).ok().flatten();
-    let record = blob.and_then(|blob| OperatorKeyRecord::parse(&blob).ok());
+    let record = OperatorKeyRecord::RECORD.read(&backup.keys)?;
     let record = record.ok_or(RecoverError::NotInitialized("a readable operator key"))?;
     let (operator, roots) = decrypt_roots(manifest.domain, &record, operator_shares)?;
     signed.authenticate(operator.domain()).map_err(|defect| defect.of(&manifest.id))?;
@@ -56,8 +54,7 @@ pub async fn read_inventory(
     };
     let contents = read_keeping(&source, is_kept).await?;
     // The account is part of the id of each principal's record.
-    let blob = contents.keys.blob(&RecordId::singleton(Kind::Domain)).ok().flatten();
-    let domain = blob.and_then(|blob| Domain::decode(&*blob).ok());
+    let domain = public::DOMAIN.read(&contents.keys)?;
     let Domain { name, account, .. } = domain.ok_or(RecoverError::NotInitialized("a domain"))?;
     let mut ctx = RequestContext {
         view: &contents.keys,

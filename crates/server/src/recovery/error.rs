@@ -7,6 +7,7 @@ use conclave_proto::Feature;
 use conclave_replica::recovery::RecoveryError;
 use conclave_seal::membership::{ForeignRegion, PlacementError};
 use conclave_seal::pool::PoolError;
+use conclave_store::ReadError;
 
 use crate::config::ConfigError;
 use crate::data_dir::error::DataDirError;
@@ -20,6 +21,9 @@ pub enum RecoverError {
     /// The contents of the source are unusable.
     #[error(transparent)]
     Source(#[from] RecoveryError),
+    /// A record of the source is unreadable.
+    #[error(transparent)]
+    Record(#[from] ReadError),
     /// The backup is invalid.
     #[error(transparent)]
     Backup(#[from] conclave_backup::BackupError),

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use conclave_backup::{
-    Journal, JournalCoverage, JournalFault, JournalObject, ObjectName, Repository,
+    BackupError, Journal, JournalCoverage, JournalFault, JournalObject, ObjectName, Repository,
 };
 use conclave_crypto::SystemEntropy;
 use conclave_kms::journal::{
@@ -22,8 +22,7 @@ use conclave_pki::RegionName;
 use conclave_proto::record::{JournalEntry, LogRange, StagedKeys, Unsaved};
 use conclave_replica::recovery::read_keeping;
 use conclave_seal::{DomainId, Keyring};
-use conclave_store::{Kind, RecordId, View};
-use prost::Message;
+use conclave_store::{Kind, RecordId, View, public};
 use zeroize::Zeroizing;
 
 use crate::data_dir::files::FORMAT;
@@ -68,13 +67,17 @@ pub(super) async fn collect_saved_keys(
     let OpenedSource { contents, summary: source, .. } = opened;
     let keyring = opened.keyring()?;
     let signer = keyring.identity_key().keys().domain();
-    let coverage = JournalCoverage::read(&contents.keys, source.committed_index);
+    let coverage = JournalCoverage::read(&contents.keys, source.committed_index)?;
     let mut summary = JournalSummary { mode: source.terms.journal_mode, ..Default::default() };
     let mut journal = repository.read_journal(signer, &coverage).await.unwrap_or_else(|error| {
         summary.listing_error = Some(error.to_string());
         Journal::default()
     });
-    journal.objects.extend(read_blocked_keys(opened, repository, signer).await);
+    match read_blocked_keys(opened, repository, signer).await {
+        Ok(objects) => journal.objects.extend(objects),
+        Err(BackupError::Record(error)) => return Err(error.into()),
+        Err(error) => summary.listing_error = Some(error.to_string()),
+    }
     summary.ignored_objects = options.until_ms.map_or(0, |until_ms| journal.drop_after(until_ms));
     // The entries of the newest history count as the newest, whatever its log index.
     let mut objects = std::mem::take(&mut journal.objects);
@@ -89,7 +92,7 @@ pub(super) async fn collect_saved_keys(
         operator_shares,
         signer,
     };
-    let starts = read_settings(&contents.keys).map_or(0, |settings| settings.starts);
+    let starts = read_settings(&contents.keys)?.starts;
     let mut staged = StagedKeys { format: FORMAT, ..StagedKeys::default() };
     let mut saved_ms = Vec::new();
     for mut object in objects {
@@ -133,27 +136,31 @@ async fn read_blocked_keys(
     OpenedSource { contents, .. }: &OpenedSource,
     repository: &Repository,
     signer: DomainId,
-) -> Vec<JournalObject> {
+) -> Result<Vec<JournalObject>, BackupError> {
     let records = &contents.keys;
-    if !read_backlog(records).is_ok_and(|backlog| backlog.blocked_keys > 0) {
-        return Vec::new();
+    if read_backlog(records)?.blocked_keys == 0 {
+        return Ok(Vec::new());
     }
-    let confirmed = read_confirmed_object(records).ok().flatten();
+    let confirmed = read_confirmed_object(records)?;
     let first = confirmed.and_then(|it| ObjectName::parse(&it.name)).map_or(1, |it| it.log_index);
     let others = JournalCoverage::outside(LogRange { first, last: contents.committed_index });
+    let mut blocked = BTreeSet::new();
+    for marker in records.list(Kind::Unsaved, None, usize::MAX) {
+        if public::read_message::<Unsaved>(records, marker)?.is_some_and(|it| it.blocks_use) {
+            blocked.insert(*marker.id());
+        }
+    }
     let is_blocked = |entry: &JournalEntry| {
         let key = entry.records.first().and_then(|record| RecordId::parse(&record.id).ok());
-        let marker =
-            key.and_then(|key| records.blob(&RecordId::new(Kind::Unsaved, *key.id())).ok());
-        marker.flatten().is_some_and(|blob| Unsaved::decode(&*blob).is_ok_and(|it| it.blocks_use))
+        key.is_some_and(|key| blocked.contains(key.id()))
     };
-    let coverage = JournalCoverage::read(records, contents.committed_index);
-    let mut objects = repository.read_journal(signer, &others).await.unwrap_or_default().objects;
+    let coverage = JournalCoverage::read(records, contents.committed_index)?;
+    let mut objects = repository.read_journal(signer, &others).await?.objects;
     objects.retain_mut(|object| {
         object.keys.retain(is_blocked);
         coverage.covers(object.name.log_index) && !object.keys.is_empty()
     });
-    objects
+    Ok(objects)
 }
 
 /// The keyring of the source, and those of the backups that were needed so far.

@@ -17,7 +17,7 @@ use conclave_replica::recovery::{self, Source, SourceContents};
 use conclave_seal::membership::{Placement, Roster};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress, genuine_numbers};
 use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKey, OperatorKeyRecord, ShareEpochs};
-use conclave_store::{Kind, MemoryStore, RecordId, View};
+use conclave_store::{Kind, MemoryStore, RecordId, View, public};
 use prost::Message;
 use zeroize::Zeroizing;
 
@@ -101,13 +101,13 @@ pub struct DomainTerms {
 
 impl DomainTerms {
     /// Reads the terms from the records of a disk or a backup.
-    pub fn read(records: &MemoryStore) -> Self {
-        Self {
+    pub fn read(records: &MemoryStore) -> Result<Self, RecoverError> {
+        Ok(Self {
             placement: Placement::read(records),
             feature_level: records.state().feature_level(),
             holds_clients: records.digest(&RecordId::singleton(Kind::ClientHold)).is_some(),
-            journal_mode: read_settings(records).unwrap_or_default().mode,
-        }
+            journal_mode: read_settings(records)?.mode,
+        })
     }
 
     /// Whether the key journal is on.
@@ -245,7 +245,7 @@ impl LockedSource {
             operator_generation: operator.generation.0,
             operator_threshold: operator.split.threshold(),
             operator_shares: operator.split.shares(),
-            terms: DomainTerms::read(&contents.keys),
+            terms: DomainTerms::read(&contents.keys)?,
             operator_record: Box::new(operator),
         })
     }
@@ -306,12 +306,13 @@ fn public_record(
     kind: Kind,
     label: &'static str,
 ) -> Result<Arc<[u8]>, RecoverError> {
-    let blob = contents.keys.blob(&RecordId::singleton(kind)).ok().flatten();
+    let blob =
+        public::read_with(&contents.keys, RecordId::singleton(kind), |blob| Some(blob.into()))?;
     blob.ok_or(RecoverError::NotInitialized(label))
 }
 
 pub(super) fn roster(contents: &SourceContents) -> Result<Roster, RecoverError> {
-    Roster::read(&contents.keys).ok_or(RecoverError::NotInitialized("readable members"))
+    Roster::read(&contents.keys)?.ok_or(RecoverError::NotInitialized("readable members"))
 }
 
 pub(super) fn operator_record(

@@ -22,7 +22,7 @@ use conclave_proto::v1::{
     ArchiveAuditRequest, ArchiveAuditResponse, AuditHeadRequest, AuditHeadResponse,
     ExportAuditRequest, ExportAuditResponse, ListAuditRequest, ListAuditResponse,
 };
-use conclave_store::Kind;
+use conclave_store::public;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
@@ -169,7 +169,10 @@ impl Audit for AuditApi {
         let is_of_first_account = request.extensions().get::<FurtherAccount>().is_none();
         let request = request.get_ref();
         let head = hosted.replica.view().state().head().clone();
-        let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
+        let keys: PublicKeys = hosted
+            .public_record(&public::PUBLIC_KEYS)
+            .map_err(RequestError::from)?
+            .unwrap_or_default();
         let (size, hash) = if request.at_size && request.size < head.size {
             let _turn = DISK_READS.take_turn(hosted.accounts.holder(&reader)).await?;
             (request.size, audit_hash_at(&hosted, request.size).await?)

@@ -22,6 +22,7 @@ use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::rate_limit::check_rate;
 use crate::execute::refresh::refresh_records;
 use crate::execute::request::execute_request;
+use crate::hosted::records::OrOmit;
 use crate::issuers::logins::seek_keys;
 use crate::node::Node;
 use crate::node::refusal_log::RefusedCall;
@@ -135,7 +136,7 @@ impl KeyService for NodeService {
     }
 
     fn recovery_ms(&self) -> u64 {
-        self.node.hosted().map_or(0, |hosted| hosted.recovery_ms())
+        self.node.hosted().map_or(0, |hosted| hosted.recovery_ms().or_omit())
     }
 }
 

@@ -72,7 +72,9 @@ impl MembersApi {
         request.extensions().get::<PeerCaller>().map_or(Ok(()), PeerCaller::check)?;
         let caller = connection_of(request)?.identity.name().to_owned();
         // Refuse only removed nodes: after an absence, this node may not know the newest members.
-        if hosted.has_removed(&caller) && !hosted.is_member_or_admitted(&caller) {
+        if hosted.has_removed(&caller).map_err(RequestError::from)?
+            && !hosted.is_member_or_admitted(&caller).map_err(RequestError::from)?
+        {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
         }
         Ok((node, hosted, caller))
@@ -89,7 +91,8 @@ impl Members for MembersApi {
             return Ok(Response::new(response));
         }
         let node = self.node()?;
-        let roster = node.hosted().map(|hosted| hosted.roster()).unwrap_or_default();
+        let roster = node.hosted().map(|hosted| hosted.roster()).transpose();
+        let roster = roster.map_err(RequestError::from)?.unwrap_or_default();
         let start_keys = node.start_keys();
         Ok(Response::new(GetNodeInfoResponse {
             start_key: start_keys.key.public().as_bytes().to_vec(),
@@ -234,7 +237,8 @@ impl Members for MembersApi {
     ) -> Result<Response<NodeStatusResponse>, Status> {
         let (node, hosted, caller) = self.check_target_and_caller(&request)?;
         let requester = request.get_ref().requester;
-        if hosted.roster().voter_named(&caller).is_some_and(|member| member.raft_id > requester) {
+        let roster = hosted.roster().map_err(RequestError::from)?;
+        if roster.voter_named(&caller).is_some_and(|member| member.raft_id > requester) {
             return Err(Status::permission_denied(format!(
                 "another machine took the place of {caller}"
             )));

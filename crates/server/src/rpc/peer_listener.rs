@@ -171,7 +171,9 @@ async fn check_certificate(node: Option<Arc<Node>>, head: &Parts) -> Result<(), 
         _ => require_good(&node, connection, LISTENER).await,
     };
     checked.map_err(|error| match error.kind {
-        ErrorKind::PermissionDenied if hosted.is_member_or_admitted(connection.identity.name()) => {
+        ErrorKind::PermissionDenied
+            if !matches!(hosted.is_member_or_admitted(connection.identity.name()), Ok(false)) =>
+        {
             RequestError::new(ErrorKind::Unauthenticated, error.message)
         }
         _ => error,
@@ -182,7 +184,8 @@ async fn check_certificate(node: Option<Arc<Node>>, head: &Parts) -> Result<(), 
 /// identity key, which the root key decrypts. After a recovery, the nodes of the old group must learn
 /// from `GetNodeInfo` that they are left behind, so there an older identity key counts too.
 fn is_or_was_open(hosted: &HostedDomain, proof: &PeerProof, path: &str) -> bool {
-    let newest = hosted.operator_key().map(|operator| operator.identity.domain());
+    let Ok(operator) = hosted.operator_key() else { return hosted.credentials.accepts(proof) };
+    let newest = operator.map(|operator| operator.identity.domain());
     let domain = newest.filter(|_| path != GET_NODE_INFO).unwrap_or(hosted.domain_id());
     hosted.credentials.accepts(proof) || proof.proves_domain(domain)
 }

@@ -86,7 +86,7 @@ fn require_root(hosted: &HostedDomain) -> Result<(), RequestError> {
 
 fn verify(hosted: &HostedDomain, signed: &SignedApproval) -> Result<ResumeStatement, RequestError> {
     require_root(hosted)?;
-    let record = hosted.operator_key();
+    let record = hosted.operator_key()?;
     let record = record.ok_or_else(|| precondition("this node has no records yet"))?;
     resume::check(signed, hosted.domain_id(), &record).map_err(|error| invalid(error.to_string()))
 }

@@ -27,7 +27,9 @@ pub(crate) fn apply_effects(
             SealEffect::DeleteShare { epoch } => {
                 // An epoch newer than the records was never committed, so wipe its root key too.
                 // The root key of an older epoch stays until this node has the next root key.
-                if hosted.share_epochs().is_some_and(|epochs| epoch > epochs.newest().number) {
+                if let Ok(Some(epochs)) = hosted.share_epochs()
+                    && epoch > epochs.newest().number
+                {
                     hosted.credentials.remove(epoch);
                 }
                 hosted.dir.delete_share(epoch.0)?;

@@ -213,7 +213,7 @@ pub(crate) async fn release_own_share(
 
 /// Checks the name in the certificate against the requester's Raft id, if the id is known here.
 fn check_name(hosted: &HostedDomain, caller: &str, requester: RaftId) -> Result<(), RequestError> {
-    if hosted.roster().voter(requester.0).is_none_or(|member| member.name == caller) {
+    if hosted.roster()?.voter(requester.0).is_none_or(|member| member.name == caller) {
         return Ok(());
     }
     Err(permission_denied(format!("{caller} is not the member with Raft id {requester}")))

@@ -52,7 +52,8 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
         return Ok(());
     }
     let mut parameters = vec![("epoch", epoch.to_string())];
-    let member_region = hosted.other_region(&hosted.replica.view());
+    let member_region =
+        hosted.other_region(&hosted.replica.view()).map_err(|error| error.to_string())?;
     parameters.extend(member_region.map(|region| ("memberRegion", region.to_string())));
     let event = SystemEvent {
         action: AuditAction::Open.name(),

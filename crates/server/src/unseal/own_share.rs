@@ -114,7 +114,7 @@ fn check_dealer(
     number: EpochNumber,
     dealer: DealerCheck<'_>,
 ) -> Result<Option<DealingState>, RequestError> {
-    let dealings = hosted.dealings();
+    let dealings = hosted.dealings()?;
     let is_possible = match &dealings {
         Some(it) => number == it.last_dealt || it.epochs.get(number).is_some(),
         // The first dealing comes before all records.

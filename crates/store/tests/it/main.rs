@@ -8,5 +8,6 @@ mod common;
 mod feature_level;
 mod golden;
 mod model;
+mod public;
 mod reference;
 mod snapshot;

@@ -87,7 +87,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         })?;
     let mut options = args.flags.options();
     if let Some(config) = &args.config {
-        recovery::check_target(config, &DomainTerms::read(&backup.keys), &options)?;
+        recovery::check_target(config, &DomainTerms::read(&backup.keys)?, &options)?;
     }
     let keyring =
         recovery::open_backup(&signed, &backup, &shares).map_err(|it| open_error(it, id))?;

@@ -1,14 +1,13 @@
 //! Reads of the key journal's records. All are public, so a sealed node has the answers too.
 
 use conclave_crypto::Entropy;
-use conclave_proto::record::{self, Backups, ConfirmedObject};
-use conclave_store::{ChildSet, Kind, RecordId, View, Write};
+use conclave_proto::record::{self, ConfirmedObject};
+use conclave_store::{ChildSet, Kind, ReadError, RecordId, View, Write, public};
 use prost::Message;
 
 use super::{DOMAIN, Reads};
 use crate::engine::plan::DecideError;
 use crate::model::journal::{JournalMode, JournalSettings};
-use crate::model::records::RecordError;
 
 /// The markers that [`read_backlog`] reads. Their order is random, so they are a fair sample.
 const BACKLOG_SAMPLE_MAX: usize = 2_000;
@@ -27,29 +26,26 @@ pub struct Backlog {
 /// The mode of the journal.
 ///
 /// # Errors
-/// [`DecideError`] if the record cannot be read.
-pub fn read_settings(view: &dyn View) -> Result<JournalSettings, DecideError> {
-    let record = settings_record_id();
-    let stored = read_public::<Backups>(view, record)?.and_then(|it| it.journal);
-    let stored = stored.unwrap_or_default();
-    let source = RecordError::JournalMode { found: stored.mode };
-    JournalSettings::parse(stored).ok_or(DecideError::Record { record, source })
+/// [`ReadError`] if the record cannot be read.
+pub fn read_settings(view: &dyn View) -> Result<JournalSettings, ReadError> {
+    let record = public::JOURNAL_SETTINGS.id;
+    let stored = public::JOURNAL_SETTINGS.read(view)?.unwrap_or_default();
+    JournalSettings::parse(stored).ok_or(ReadError::Malformed { record })
 }
 
 /// The newest object that a leader has read back.
 ///
 /// # Errors
-/// [`DecideError`] if the record cannot be read.
-pub fn read_confirmed_object(view: &dyn View) -> Result<Option<ConfirmedObject>, DecideError> {
-    let stored = read_public::<Backups>(view, confirmed_object_record_id())?;
-    Ok(stored.and_then(|it| it.journal_object))
+/// [`ReadError`] if the record cannot be read.
+pub fn read_confirmed_object(view: &dyn View) -> Result<Option<ConfirmedObject>, ReadError> {
+    public::JOURNAL_OBJECT.read(view)
 }
 
 /// The keys that wait to be saved. Their markers stay while the journal is off.
 ///
 /// # Errors
-/// [`DecideError`] if a marker cannot be read.
-pub fn read_backlog(view: &dyn View) -> Result<Backlog, DecideError> {
+/// [`ReadError`] if a marker cannot be read.
+pub fn read_backlog(view: &dyn View) -> Result<Backlog, ReadError> {
     let mut times_ms = Vec::new();
     for record in view.list(Kind::Unsaved, None, BACKLOG_SAMPLE_MAX) {
         times_ms.extend(read_marker(view, record)?.map(|marker| marker.since_ms));
@@ -62,15 +58,15 @@ pub fn read_backlog(view: &dyn View) -> Result<Backlog, DecideError> {
 pub(crate) fn read_marker(
     view: &dyn View,
     record: RecordId,
-) -> Result<Option<record::Unsaved>, DecideError> {
-    read_public(view, record)
+) -> Result<Option<record::Unsaved>, ReadError> {
+    public::read_message(view, record)
 }
 
 impl Reads<'_> {
     /// Needs no feature level: every release knows the kind of the guarded record.
     pub(crate) fn journal_settings(&mut self) -> Result<JournalSettings, DecideError> {
-        self.guard(settings_record_id());
-        read_settings(self.view)
+        self.guard(public::JOURNAL_SETTINGS.id);
+        Ok(read_settings(self.view)?)
     }
 
     pub(crate) fn journal_mode(&mut self) -> Result<JournalMode, DecideError> {
@@ -79,7 +75,7 @@ impl Reads<'_> {
 
     /// The name of the last confirmed object, or the empty string.
     pub(crate) fn confirmed_object(&mut self) -> Result<String, DecideError> {
-        self.guard(confirmed_object_record_id());
+        self.guard(public::JOURNAL_OBJECT.id);
         Ok(read_confirmed_object(self.view)?.unwrap_or_default().name)
     }
 
@@ -88,7 +84,7 @@ impl Reads<'_> {
         record: RecordId,
     ) -> Result<Option<record::Unsaved>, DecideError> {
         self.guard(record);
-        read_marker(self.view, record)
+        Ok(read_marker(self.view, record)?)
     }
 
     /// A new marker for the record `marked`, as old as its present marker. Needs no guard, because
@@ -115,15 +111,6 @@ impl Reads<'_> {
     }
 }
 
-/// A record of its own, so that neither a backup nor a save conflicts with a new key.
-pub(crate) fn settings_record_id() -> RecordId {
-    RecordId::numbered(Kind::Backups, 2)
-}
-
-pub(crate) fn confirmed_object_record_id() -> RecordId {
-    RecordId::numbered(Kind::Backups, 4)
-}
-
 pub(crate) fn marker_record_id(marked: RecordId) -> RecordId {
     RecordId::new(Kind::Unsaved, *marked.id())
 }
@@ -135,13 +122,5 @@ pub(crate) fn marker_write(record: RecordId, marker: &record::Unsaved) -> Write 
 /// Markers have one of two parents, so that the store counts both sets, and finds the blocked keys
 /// without a scan.
 pub(crate) fn marker_set(blocks_use: bool) -> ChildSet {
-    ChildSet::new(if blocks_use { settings_record_id() } else { DOMAIN }, Kind::Unsaved)
-}
-
-fn read_public<M: Message + Default>(
-    view: &dyn View,
-    record: RecordId,
-) -> Result<Option<M>, DecideError> {
-    let decoded = view.blob(&record)?.map(|blob| M::decode(&*blob)).transpose();
-    decoded.map_err(|error| DecideError::Record { record, source: error.into() })
+    ChildSet::new(if blocks_use { public::JOURNAL_SETTINGS.id } else { DOMAIN }, Kind::Unsaved)
 }

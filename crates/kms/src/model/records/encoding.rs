@@ -46,8 +46,6 @@ pub enum RecordError {
     Usage { found: i32 },
     #[error("key state {found} is unknown to this version")]
     State { found: i32 },
-    #[error("the journal's mode {found} is unknown to this version")]
-    JournalMode { found: i32 },
     #[error("invalid key policy: {0}")]
     KeyPolicy(#[from] conclave_policy::PolicyError),
     #[error("grant operation {found} is unknown to this version")]

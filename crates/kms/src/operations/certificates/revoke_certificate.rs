@@ -114,7 +114,9 @@ impl Request {
     ) -> Result<bool, ReadError> {
         let Ok(revocation) = RevokeCertificate::parse(request.clone()) else { return Ok(false) };
         let is_relative = revocation.lineage.family_id() == certificate.lineage().family_id();
-        let family = view_family(view, &revocation.lineage)?.unwrap_or_default();
+        let record = CertificateFamily::record_id(&revocation.lineage);
+        let family =
+            view_family(view, &revocation.lineage)?.ok_or(ReadError::Malformed { record })?;
         Ok(is_relative && revocation.covers(&family, certificate.serial(), false))
     }
 }

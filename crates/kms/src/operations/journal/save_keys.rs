@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use conclave_proto::record::{Backups, ConfirmedObject, JournalEntry, JournalRecord};
-use conclave_store::{ChildSet, GuardDigest, Kind, RecordId, View, Write};
+use conclave_store::{ChildSet, GuardDigest, Kind, RecordId, View, Write, public};
 use prost::Message;
 
 use super::marked_record::{COST_PER_TXN_MAX, MarkedRecord, describe_marked};
-use crate::engine::reads::journal::{confirmed_object_record_id, marker_record_id, read_marker};
+use crate::engine::reads::journal::{marker_record_id, read_marker};
 use crate::engine::reads::stored_keys::stored_key_record_id;
 use crate::engine::reads::{ALIASES_MAX, key_policy_record_id, key_record_id};
 use crate::engine::request::{Request, RequestKind};
@@ -152,7 +152,7 @@ impl SaveKeys {
         }
         let object = ConfirmedObject { name: self.object.clone(), confirmed_ms: txn.now_ms };
         let stored = Backups { journal_object: Some(object), ..Backups::default() };
-        txn.write_all(&[Write::put(confirmed_object_record_id(), stored.encode_to_vec())]);
+        txn.write_all(&[Write::put(public::JOURNAL_OBJECT.id, stored.encode_to_vec())]);
         Ok(())
     }
 }

@@ -1,10 +1,9 @@
 //! SetBackupJournal: changes the mode of the key journal.
 
 use conclave_proto::record::Backups;
-use conclave_store::Write;
+use conclave_store::{Write, public};
 use prost::Message;
 
-use crate::engine::reads::journal::settings_record_id;
 use crate::model::journal::JournalMode;
 use crate::operations::prelude::*;
 
@@ -47,7 +46,7 @@ impl WriteOperation for SetBackupJournal {
         if settings.mode != self.mode {
             let journal = Some(settings.with_mode(self.mode).to_record());
             let stored = Backups { journal, ..Backups::default() };
-            txn.write_all(&[Write::put(settings_record_id(), stored.encode_to_vec())]);
+            txn.write_all(&[Write::put(public::JOURNAL_SETTINGS.id, stored.encode_to_vec())]);
         }
         Ok(WriteOutcome::empty(txn.now_ms))
     }

@@ -14,8 +14,9 @@ use crate::operations::replication::FollowUp;
 impl Response {
     /// Whether the server must call [`Self::follow_journal`]. Only a response about new material asks for the `view`.
     pub fn awaits_journal<V: View>(&self, view: impl FnOnce() -> V) -> bool {
+        // If the mode is unreadable, the state of the key decides.
         let is_required =
-            |view: V| read_settings(&view).is_ok_and(|it| it.mode == JournalMode::Require);
+            |view: V| !read_settings(&view).is_ok_and(|it| it.mode != JournalMode::Require);
         matches!(self, Self::SetBackupJournal(_))
             || matches!(self, Self::CreateStoredKey(created) if created.unsaved)
             || self.generated_key().is_some() && is_required(view())

@@ -8,7 +8,7 @@ use conclave_kms::journal::{
 use conclave_kms::stored_keys::StoredKeyId;
 use conclave_proto::record::StoredKeyState;
 use conclave_proto::v1::update_stored_key_request::Change;
-use conclave_store::newest_key_version;
+use conclave_store::public;
 
 use super::require::is_waiting;
 use super::*;
@@ -113,9 +113,9 @@ fn read_records(service: &Service) -> Vec<(RecordId, Vec<u8>)> {
 #[test]
 fn every_change_sets_the_marker_and_no_read_does() {
     let (mut service, parent) = with_parent("follow");
-    let before = newest_key_version::read(&service.store);
+    let before = public::NEWEST_KEY_VERSION.read(&service.store).unwrap();
     let id = service.store_key(create(&parent, "a"));
-    assert!(newest_key_version::read(&service.store) > before);
+    assert!(public::NEWEST_KEY_VERSION.read(&service.store).unwrap() > before);
     assert_eq!(service.backlog(), [1, 0]);
 
     // A change between the writing of an object and its confirmation keeps the marker.

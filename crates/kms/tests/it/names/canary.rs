@@ -3,7 +3,7 @@
 use conclave_kms::canary::{ALIAS_PREFIX, DESCRIPTION};
 use conclave_kms::{Refusal, Request};
 use conclave_proto::v1;
-use conclave_store::{View, newest_key_version};
+use conclave_store::{View, public};
 
 use crate::common::{Service, create_alias, created, update_alias};
 
@@ -19,7 +19,10 @@ fn canary() -> v1::CreateKeyRequest {
 fn outdates_backup(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> bool {
     let backup_index = service.store.applied();
     service.call("ada", request).reply.unwrap();
-    newest_key_version::read(&service.store).is_some_and(|after| backup_index <= after)
+    public::NEWEST_KEY_VERSION
+        .read(&service.store)
+        .unwrap()
+        .is_some_and(|after| backup_index <= after)
 }
 
 #[test]

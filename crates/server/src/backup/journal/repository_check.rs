@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use conclave_backup::{BackupError, Defect, JournalCoverage, Location, ObjectName, Repository};
 use conclave_kms::journal::read_confirmed_object;
 use conclave_proto::record::VerifiedBackup;
-use conclave_store::View;
+use conclave_store::{ReadError, View};
 use tracing::debug;
 
 use crate::findings::FindingKind;
@@ -30,7 +30,8 @@ pub(crate) async fn check_repository(DomainHost { node, hosted }: DomainHost) {
     let mut next_listing = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let expected = Expected::read(&hosted);
+        // An unreadable record has its own finding.
+        let Ok(expected) = Expected::read(&hosted) else { continue };
         let Some((expected, location)) = expected.as_ref().zip(location) else {
             let problem = expected.map(|_| "this node has no section [backup]");
             node.findings.set(FindingKind::JournalRepositoryDiffers, "", problem);
@@ -79,21 +80,22 @@ struct Expected {
 
 impl Expected {
     /// `None` while the journal is off, and on a node whose records may be old.
-    fn read(hosted: &HostedDomain) -> Option<Self> {
+    fn read(hosted: &HostedDomain) -> Result<Option<Self>, ReadError> {
         if !hosted.is_open() || !hosted.replica.has_quorum() || hosted.awaits_recovery_txn() {
-            return None;
+            return Ok(None);
         }
         let view = hosted.replica.view();
-        let backup = JournalTerms::read(&view)?.scheduled_backups(&view).pop();
-        let confirmed = read_confirmed_object(&view).ok().flatten();
+        let Some(terms) = JournalTerms::read(&view)? else { return Ok(None) };
+        let backup = terms.scheduled_backups(&view)?.pop();
+        let confirmed = read_confirmed_object(&view)?;
         let object = confirmed.and_then(|object| ObjectName::parse(&object.name));
         let object =
             object.filter(|it| backup.as_ref().is_some_and(|base| base.log_index < it.log_index));
-        Some(Self { backup, object })
+        Ok(Some(Self { backup, object }))
     }
 
     fn is_outdated(&self, hosted: &HostedDomain) -> bool {
-        Self::read(hosted).is_none_or(|now| now.backup != self.backup)
+        !matches!(Self::read(hosted), Ok(Some(now)) if now.backup == self.backup)
     }
 
     async fn find_missing(&self, location: &Location) -> Result<Option<String>, BackupError> {
@@ -118,10 +120,10 @@ async fn describe_other_histories(
     location: &Location,
 ) -> Result<Option<String>, BackupError> {
     let mut names = Repository::open_or_create(location)?.journal_names().await?;
-    let history = hosted.roster().last_recovery();
+    let history = hosted.roster()?.last_recovery();
     let view = hosted.replica.view();
     let applied = view.applied().0;
-    let coverage = JournalCoverage::read(&view, applied);
+    let coverage = JournalCoverage::read(&view, applied)?;
     drop(view);
     names.retain(|name| !history.precedes(name.log_index) || name.log_index > applied);
     Ok(describe_objects(&names, &coverage))

@@ -27,7 +27,7 @@ use conclave_proto::record::{JournalEntry, JournalRestores, StagedKeys};
 use conclave_proto::seal::Recovered;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DOMAIN_KEYS_MAX, DomainKeyEpochs};
-use conclave_store::Write;
+use conclave_store::{ReadError, Write};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -66,7 +66,7 @@ impl RestoreStart {
             true => 0,
             false => read_saved_keys(hosted, &pending_sha256)?.feature_level,
         };
-        let coverage = JournalCoverage::read(&hosted.replica.view(), recovered.committed_index);
+        let coverage = JournalCoverage::read(&hosted.replica.view(), recovered.committed_index)?;
         let restores = JournalRestores { covered: coverage.into_ranges(), pending_sha256 };
         Ok(Self { feature_level, write: write_restores(restores) })
     }
@@ -107,7 +107,7 @@ pub(crate) async fn wait_for_restore(hosted: &HostedDomain, deadline: Instant) -
 
 async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let hosted = &host.hosted;
-    let JournalRestores { covered, pending_sha256 } = read_restores(&hosted.replica.view());
+    let JournalRestores { covered, pending_sha256 } = read_restores(&hosted.replica.view())?;
     let staged = read_saved_keys(hosted, &pending_sha256)?;
     // The lost nodes know the old domain key, so it must not encrypt the restored or new material.
     rotate_domain_key_while(hosted, can_rotate_due_key, Instant::now() + COMMIT_TIMEOUT).await?;
@@ -225,9 +225,9 @@ fn has_gained(effect: RestoreEffect) -> bool {
 }
 
 /// With too many domain keys, the rotation waits for a retirement, which waits for the restore.
-fn can_rotate_due_key(hosted: &HostedDomain) -> bool {
-    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
-    domain_key_due(hosted) && epochs.is_some_and(|it| it.older.len() + 1 < DOMAIN_KEYS_MAX)
+fn can_rotate_due_key(hosted: &HostedDomain) -> Result<bool, ReadError> {
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view())?;
+    Ok(domain_key_due(hosted)? && epochs.is_some_and(|it| it.older.len() + 1 < DOMAIN_KEYS_MAX))
 }
 
 /// The offline step has encrypted the entries itself, so each must decrypt.

@@ -266,10 +266,10 @@ impl Batch {
             return Ok(None);
         }
         let view = hosted.replica.view();
-        let Some(terms) = JournalTerms::read(&view) else { return Ok(None) };
-        let previous = read_confirmed_object(&view).map_err(unreadable)?;
+        let Some(terms) = JournalTerms::read(&view)? else { return Ok(None) };
+        let previous = read_confirmed_object(&view)?;
         Ok(Some(Self {
-            is_base_recorded: terms.is_recorded(&view),
+            is_base_recorded: terms.is_recorded(&view)?,
             terms,
             log_index: view.applied().0,
             feature_level: view.feature_level(),

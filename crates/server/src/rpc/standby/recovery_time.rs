@@ -32,7 +32,8 @@ pub(in crate::rpc) async fn serve_unless_old<F: Future<Output = Response>>(
     request: Request,
     serve: impl FnOnce(Request) -> F,
 ) -> Response {
-    let own_ms = node.hosted().map(|hosted| hosted.recovery_ms());
+    // If the time is unreadable, the node counts as older than every recovery.
+    let own_ms = node.hosted().map(|hosted| hosted.recovery_ms().unwrap_or(0));
     let Some(own_ms) = own_ms.filter(|_| request.uri().path() != SEAL_PATH) else {
         return serve(request).await;
     };

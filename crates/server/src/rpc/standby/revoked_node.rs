@@ -12,6 +12,7 @@ use conclave_proto::peer::GetNodeInfoResponse;
 use conclave_transport::Connection;
 use http::request::Parts;
 
+use crate::hosted::records::OrOmit;
 use crate::node::Node;
 use crate::node::throttle::Throttle;
 use crate::peer::credentials::PeerProof;
@@ -39,7 +40,7 @@ impl RecoveryNotices {
         let proof = head.extensions.get::<Arc<PeerProof>>()?;
         let was_open = proof.proves_domain(hosted.domain_id());
         self.0.take(&format!("{}/{was_open}", caller.name()), Instant::now()).ok()?;
-        let recovery = hosted.roster().recovery().to_vec();
+        let recovery = hosted.roster().or_omit().recovery().to_vec();
         let response = GetNodeInfoResponse { recovery, ..GetNodeInfoResponse::default() };
         (!response.recovery.is_empty()).then_some(RecoveryNotice(response))
     }
