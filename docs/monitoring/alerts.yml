@@ -300,6 +300,30 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesettingignored"
           summary: "{{ $labels.instance }} has a setting or a process limit that needs a correction"
           description: "`conclave doctor` names the setting."
+      - alert: ConclaveNeighbourHanging
+        expr: conclave_findings{kind="neighbour-hanging"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveneighbourhanging"
+          summary: "{{ $labels.instance }} waits for a file system that hangs"
+          description: "`conclave doctor` names the path. Repair its mount before you restart the node."
+      - alert: ConclaveLogLinesDropped
+        expr: conclave_findings{kind="log-lines-dropped"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveloglinesdropped"
+          summary: "{{ $labels.instance }} cannot write its log"
+          description: "Repair the reader of the node's standard error, or free the disk of its log file."
+      - alert: ConclaveRecordUnreadable
+        expr: conclave_findings{kind="record-unreadable"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaverecordunreadable"
+          summary: "{{ $labels.instance }} cannot read a record"
+          description: "Check the disk of its cache, and restart the node."
       - alert: ConclaveJobFailing
         expr: conclave_findings{kind=~"task-failed|job-failing"} > 0
         for: 5m

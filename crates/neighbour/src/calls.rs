@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
@@ -67,6 +68,11 @@ impl Neighbour {
         Self::with_threads(name, 1)
     }
 
+    /// Like [`Self::new`], for a name such as "the audit directory" and its path.
+    pub fn at(name: &str, path: &Path) -> Self {
+        Self::new(format!("{name} {}", path.display()))
+    }
+
     /// A neighbour with up to `threads_max` calls at once. The first handle of a name sets the limit.
     pub fn with_threads(name: impl Into<String>, threads_max: usize) -> Self {
         assert!(threads_max > 0);
@@ -125,9 +131,10 @@ impl Neighbour {
         let shared = Arc::clone(&self.0);
         let permit = Arc::clone(&shared.threads).acquire_owned().await;
         let permit = permit.expect("nothing closes the semaphore");
+        let began = Instant::now();
         let run = move || {
             let thread = thread::current().id();
-            shared.running.lock().push(RunningCall { thread, began: Instant::now(), deadline });
+            shared.running.lock().push(RunningCall { thread, began, deadline });
             job();
             shared.running.lock().retain(|call| call.thread != thread);
             drop(permit);

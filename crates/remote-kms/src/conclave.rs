@@ -36,7 +36,7 @@ impl ConclaveSession {
     ) -> Result<Self, KmsError> {
         // A node's certificate is refused: the thief of a node's TLS key and disk must get no share.
         let files = settings.tls.clone();
-        let tls = blocking(move || {
+        let tls = blocking(&settings.tls.cert, move || {
             TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now()).map_err(|error| {
                 KmsError::new(format!("the seal's TLS files are unusable: {error}"))
             })

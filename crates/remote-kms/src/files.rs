@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use conclave_input::{Input, InputError, Limit};
+use conclave_neighbour::Neighbour;
 use zeroize::Zeroizing;
 
 use crate::error::KmsError;
@@ -10,11 +11,13 @@ use crate::error::KmsError;
 const FILE_BYTES_MAX: usize = 1 << 20;
 const FILE: Limit = Limit::new("a file with credentials", FILE_BYTES_MAX);
 
-/// Runs `work` off the threads that serve requests, because a file system may hang.
+/// Runs `work`, which reads `path`, off the threads that serve requests, because a file system may hang.
 pub(crate) async fn blocking<T: Send + 'static>(
+    path: &Path,
     work: impl FnOnce() -> Result<T, KmsError> + Send + 'static,
 ) -> Result<T, KmsError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| KmsError::new("the node is stopping"))?
+    let result = Neighbour::at("the seal's file", path).call(work).await;
+    result.map_err(|error| KmsError::new(error.to_string()))?
 }
 
 /// Like [`read_text`], but refuses a file that every user can open.

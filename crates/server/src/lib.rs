@@ -13,7 +13,7 @@
 //! | module | job |
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
-//! | `reconcile`, `next_start`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
+//! | `reconcile`, `next_start`, `neighbour_watch`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
 //! | `certificates` | revocation outside KMS decisions; the inventory of certificates |
 //! | `issuers` | fetching the keys of followed issuers |
 //! | `links` | the calls between linked domains |
@@ -57,6 +57,7 @@ mod membership;
 mod memory;
 mod monitoring;
 mod name_watch;
+mod neighbour_watch;
 mod next_start;
 mod node;
 mod peer;
@@ -71,12 +72,14 @@ mod tasks;
 mod unseal;
 
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::xks::xks_router;
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
+use conclave_neighbour::stderr::flush_before_exit;
 use conclave_transport::{
     API_PROFILE, Listener, PEER_PROFILE, Quota, SIGV4_PROFILE, reserve_descriptors,
 };
@@ -100,6 +103,7 @@ use crate::memory::{protect_memory, warn_of_unlocked_secrets};
 use crate::monitoring::probe::{ProbeListener, serve_probes, serve_probes_during};
 use crate::monitoring::routes::probe_router;
 use crate::name_watch::watch_names;
+use crate::neighbour_watch::watch_neighbours;
 use crate::next_start::watch_start_files;
 use crate::node::{Node, NodeHooks};
 use crate::process_limits::{catch_signals, watch_limits};
@@ -148,7 +152,10 @@ pub fn run_with_self_tests(
     };
     let runtime = runtime.worker_threads(threads).enable_all().build();
     let runtime = runtime.map_err(|source| StartError::Threads { threads, source })?;
-    runtime.block_on(serve(config, path, commit, self_tests))
+    let serving = AssertUnwindSafe(|| runtime.block_on(serve(config, path, commit, self_tests)));
+    let ended = catch_unwind(serving);
+    flush_before_exit();
+    ended.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 async fn serve(
@@ -165,6 +172,7 @@ async fn serve(
     if let Err(failed) = &tested {
         error!(%failed, "this node stays sealed");
     }
+    // Blocking: nothing serves yet, and the node cannot start without these files.
     let certificates = Arc::new(load_certificates(&config)?);
     let xks_certificate = config.xks.as_ref().map(|xks| xks.load_certificate()).transpose()?;
     stay_down_for_drill(&certificates).await;
@@ -203,6 +211,7 @@ async fn serve(
     let node = serve_probes_during(probes, start).await?;
     let certificates = &node.certificates;
     info!(name = node.name, version = env!("CARGO_PKG_VERSION"), commit, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
+    // Blocking: nothing serves yet, and the configuration has just been read.
     start_node_tasks(&node, path, hangup);
     if let Some((listener, metrics)) = probe_listener {
         let router = probe_router(Arc::clone(&node), metrics);
@@ -292,6 +301,7 @@ fn start_node_tasks(node: &Arc<Node>, config_path: &Path, hangup: unix::Signal) 
     tasks.keep_running("certificate inventory", Arc::clone(node), keep_inventory);
     tasks.keep_running("locked memory", node.findings.clone(), warn_of_unlocked_secrets);
     tasks.keep_running("lookups of names", Arc::clone(node), watch_names);
+    tasks.keep_running("neighbours", node.findings.clone(), watch_neighbours);
     follow_drills(node, config_path);
     watch_start_files(node, config_path);
     watch_settings(node);
@@ -304,6 +314,7 @@ const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(100);
 /// call, and its destructor could deadlock. The node's own resources are already closed.
 fn kill_own_process() -> ! {
     warn!("the HSM does not answer; ending without it, by SIGKILL");
+    flush_before_exit();
     let _ = kill_process(getpid(), Signal::KILL);
     // The kernel drops the signal for the first process of a container.
     std::process::abort();

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_neighbour::Neighbour;
+
 use crate::config::Config;
 use crate::config_check::{check_start, load_certificates};
 use crate::data_dir::peek_domain;
@@ -29,17 +31,34 @@ struct ConfigFile {
     at_start: Option<String>,
 }
 
+/// A neighbour that hangs has its own finding, and its last verdict stays.
 async fn check_start_files((node, file): (Arc<Node>, Arc<ConfigFile>)) {
-    let checked = tokio::task::spawn_blocking(move || {
-        let refusal = node.certificates.refusal().filter(|_| !awaits_new_region(&node));
-        node.findings.set(FindingKind::TlsFilesRefused, "", refusal);
-        let is_changed = Config::read_text(&file.path).ok() != file.at_start;
-        let refusal = is_changed.then(|| check_changed_config(&node, &file.path).err());
-        node.findings.set(FindingKind::ConfigRefused, "", refusal.flatten());
-        node.findings.set(FindingKind::CacheDiskNearlyFull, "", find_full_cache(&node.config));
+    let tls =
+        run_check(&node, FindingKind::TlsFilesRefused, node.certificates.neighbour(), |node| {
+            node.certificates.refusal().filter(|_| !awaits_new_region(node))
+        });
+    let config =
+        run_check(&node, FindingKind::ConfigRefused, Config::neighbour(&file.path), move |node| {
+            let is_changed = Config::read_text(&file.path).ok() != file.at_start;
+            is_changed.then(|| check_changed_config(node, &file.path).err()).flatten()
+        });
+    let cache_dir = Neighbour::at("the cache directory", &node.config.cache_dir);
+    let cache = run_check(&node, FindingKind::CacheDiskNearlyFull, cache_dir, |node| {
+        find_full_cache(&node.config)
     });
-    // Only a shutdown cancels the check, and the log has any panic.
-    let _ = checked.await;
+    tokio::join!(tls, config, cache);
+}
+
+async fn run_check(
+    node: &Arc<Node>,
+    kind: FindingKind,
+    files: Neighbour,
+    find_problem: impl FnOnce(&Node) -> Option<String> + Send + 'static,
+) {
+    let checked = Arc::clone(node);
+    if let Ok(problem) = files.call(move || find_problem(&checked)).await {
+        node.findings.set(kind, "", problem);
+    }
 }
 
 /// Whether the TLS files are right for the restart that ends a change of the region.

@@ -29,7 +29,11 @@ async fn run(node: Arc<Node>) {
             [("tls.ca", tls.ca), ("tls.cert", tls.cert)]
                 .map(|(key, file)| (key, describe_unread_certificates(&file)))
         };
-        for (key, text) in tokio::task::spawn_blocking(read).await.into_iter().flatten() {
+        let Ok(unread) = node.certificates.neighbour().call(read).await else {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            continue;
+        };
+        for (key, text) in unread {
             text.into_iter().for_each(|text| found.add(key, text));
         }
         if let Some(text) = node.certificates.active().material.warning() {

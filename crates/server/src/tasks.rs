@@ -3,11 +3,13 @@
 //! A loop holds strong references and never watches for the shutdown: [`Tasks::cancel`] drops the
 //! loop at its next `await`, so a loop must leave the disk consistent at each `await`, as for a crash.
 
+use std::io::Write;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use conclave_neighbour::stderr::QueuedStderr;
 use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -38,14 +40,13 @@ pub(crate) static PANICS: AtomicU64 = AtomicU64::new(0);
 
 /// Sends panics to the log, in the log's format, and counts them. Covers the tasks of requests too.
 pub(crate) fn log_panics() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
+    std::panic::set_hook(Box::new(|panic| {
         PANICS.fetch_add(1, Ordering::Relaxed);
         match tracing::enabled!(tracing::Level::ERROR) {
             true => {
                 error!(reason = panic.to_string(), "a bug in Conclave; please report this line")
             }
-            false => print(panic),
+            false => drop(QueuedStderr.write(format!("{panic}\n").as_bytes())),
         }
     }));
 }

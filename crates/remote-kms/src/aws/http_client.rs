@@ -37,7 +37,7 @@ impl HttpClient {
         let url = url.clone();
         let ca = options.ca.filter(|_| url.is_https()).map(Path::to_owned);
         let resolver = options.resolver.clone();
-        blocking(move || {
+        blocking(options.ca.unwrap_or(Path::new("/etc/ssl/certs")), move || {
             let pem = ca.as_deref().map(read_pem).transpose()?;
             let pem = pem.as_ref().map(|pem| pem.as_bytes());
             let client = Outbound::new(url.as_url(), pem, LIMITS, &resolver).map_err(|error| {

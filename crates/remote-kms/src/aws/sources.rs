@@ -47,7 +47,7 @@ pub(super) async fn fetch_credentials(
 
 async fn from_file(path: &Path, profile: &str) -> Result<AwsCredentials, KmsError> {
     let file = path.to_owned();
-    let text = blocking(move || read_private_text(&file)).await?;
+    let text = blocking(path, move || read_private_text(&file)).await?;
     AwsCredentials::from_profile(&text, profile)
         .map_err(|error| KmsError::new(format!("{}: {error}", path.display())))
 }
@@ -155,7 +155,9 @@ async fn fetch(
 
 /// Kubernetes mounts tokens readable for all users of the pod, so the mode is not checked.
 async fn read_token(path: &Path) -> Result<Zeroizing<String>, KmsError> {
-    let path = path.to_owned();
-    blocking(move || check_token(&format!("the token in {}", path.display()), &read_text(&path)?))
-        .await
+    let file = path.to_owned();
+    blocking(path, move || {
+        check_token(&format!("the token in {}", file.display()), &read_text(&file)?)
+    })
+    .await
 }

@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use conclave_backup::Location;
 use conclave_input::{InputError, Limit, read_text, syntax_error};
 use conclave_memory::PageKind;
+use conclave_neighbour::Neighbour;
 use conclave_pki::TlsFiles;
 use conclave_pki::domain::DomainId;
 use serde::Deserialize;
@@ -175,6 +176,11 @@ impl Config {
         })?;
         let base_dir = path.parent().unwrap_or(Path::new("."));
         Self::parse(&text, path, base_dir)
+    }
+
+    /// The thread for every read of the configuration file while the node serves.
+    pub(crate) fn neighbour(path: &Path) -> Neighbour {
+        Neighbour::at("the configuration", path)
     }
 
     /// The clean text of a configuration file, unchecked.

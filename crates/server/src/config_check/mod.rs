@@ -43,6 +43,7 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     let config = Config::load(path)?;
     let material = &load_certificates(&config)?.active().material;
     let CheckedConfig { node, mut warnings } = check_start(&config, material)?;
+    storage::check_folders(&config, &node, false, &mut warnings)?;
     storage::check_remote_targets(&config, &mut warnings);
     links::check_link_files(&config, &mut warnings);
     kms::check_kms_keys(&config, &node, &mut warnings);
@@ -71,7 +72,7 @@ pub(crate) fn check_start(config: &Config, own: &TlsMaterial) -> Result<CheckedC
     {
         warnings.add("xks.cert", text);
     }
-    storage::check_folders(config, node, &mut warnings)?;
+    storage::check_folders(config, node, true, &mut warnings)?;
     member::check_data_dir(config, (node, region), &mut warnings)?;
     Ok(CheckedConfig { node: node.to_owned(), warnings })
 }

@@ -14,9 +14,11 @@ use crate::config::{Config, ConfigError, Warnings};
 /// Variables of the AWS command line that the S3 client of a node does not read.
 const UNREAD_VARIABLES: [&str; 2] = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"];
 
+/// Checks either the folders that a start needs, or those of the jobs, which may hang.
 pub(super) fn check_folders(
     config: &Config,
     node: &str,
+    stops_start: bool,
     warnings: &mut Warnings,
 ) -> Result<(), ConfigError> {
     let refused = |key, path: &Path, expected| {
@@ -26,10 +28,12 @@ pub(super) fn check_folders(
         return refused("start_code_file", &config.start_code_file, "is a folder; name a file");
     }
     for (key, folder) in config.folders() {
+        if stops_start != ["data_dir", "cache_dir", "start_code_file"].contains(&key) {
+            continue;
+        }
         let folder = Path::new(".").join(folder).join(if key == "cache_dir" { node } else { "" });
         let folder = folder.components().as_path();
         let Some(existing) = folder.ancestors().find(|path| path.exists()) else { continue };
-        let stops_start = ["data_dir", "cache_dir", "start_code_file"].contains(&key);
         if !existing.is_dir() {
             if stops_start {
                 return refused(

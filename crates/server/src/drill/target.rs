@@ -91,7 +91,7 @@ async fn isolate(node: &Node, hosted: &HostedDomain, drill: &Drill) -> Result<()
 
 /// Returns only with an error.
 async fn stop_process(
-    node: &Node,
+    node: &Arc<Node>,
     hosted: &HostedDomain,
     drill: &Drill,
     config_path: &Path,
@@ -101,6 +101,7 @@ async fn stop_process(
     let lease = acquire_lease(node, hosted, drill).await?;
     let encoded = serde_json::to_string(&lease).map_err(|error| error.to_string())?;
     warn!(drill = drill.id, lease.duration_ms, "drill: this node stops");
+    conclave_neighbour::stderr::flush_before_exit();
     let error =
         Command::new(program).args(env::args_os().skip(1)).env(LEASE_VARIABLE, encoded).exec();
     Err(format!("execve failed: {error}"))
@@ -108,13 +109,26 @@ async fn stop_process(
 
 /// Checks that a new process would open without people. Returns the path of the program.
 async fn check_restart(
-    node: &Node,
+    node: &Arc<Node>,
     hosted: &HostedDomain,
     config_path: &Path,
 ) -> Result<PathBuf, String> {
     if hosted.needs_fence() {
         return Err("under the goal standby, a new process is fenced; pass --isolate".to_owned());
     }
+    let node = Arc::clone(node);
+    let path = config_path.to_owned();
+    let checked = Config::neighbour(config_path).call(move || check_files(&node, &path)).await;
+    let program = checked.map_err(|error| error.to_string())??;
+    match check_shares(hosted, &stored_shares(hosted)).await {
+        Ok(ShareCheckResult::Unwrapped) => Ok(program),
+        Ok(_) => Err("no configured HSM or KMS protects its share".to_owned()),
+        Err((_, reason)) => Err(reason),
+    }
+}
+
+/// Checks the files that a new process reads. Returns the path of the program.
+fn check_files(node: &Node, config_path: &Path) -> Result<PathBuf, String> {
     // Linux appends " (deleted)" to the path of a replaced program. A drill must not be an upgrade.
     let program = env::current_exe().ok().filter(|program| program.is_file());
     let program = program.ok_or("the program file was replaced or removed")?;
@@ -133,11 +147,7 @@ async fn check_restart(
             return Err(format!("{} has changed since the start", path.display()));
         }
     }
-    match check_shares(hosted, &stored_shares(hosted)).await {
-        Ok(ShareCheckResult::Unwrapped) => Ok(program),
-        Ok(_) => Err("no configured HSM or KMS protects its share".to_owned()),
-        Err((_, reason)) => Err(reason),
-    }
+    Ok(program)
 }
 
 /// Waits for the time of the fault, and repeats the preflight. The applied record may be old, so

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use conclave_crypto::sharing::Share;
 use conclave_crypto::{Secret, SystemEntropy};
 use conclave_hsm::PinSource;
+use conclave_neighbour::Neighbour;
 use conclave_proto::v1::SealedCause;
 use conclave_remote_kms::RemoteKms;
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
@@ -144,7 +145,10 @@ impl AutoSeals {
             self.check_domain_id().await?;
         } else if let Some((_, pin)) = &self.hsm {
             // The session outlives a deleted PIN file, but a restart needs the PIN.
-            pin.read().map_err(|error| AutoSealError::Hsm(error.to_string()))?;
+            let source = Neighbour::new(format!("the PIN in {pin}"));
+            let pin = pin.clone();
+            let read = source.call(move || pin.read().map(drop).map_err(|it| it.to_string())).await;
+            read.unwrap_or_else(|hanging| Err(hanging.to_string())).map_err(AutoSealError::Hsm)?;
         }
         self.decrypt(share).await
     }
@@ -153,7 +157,7 @@ impl AutoSeals {
     /// node runs. An unreadable file is a finding of its own.
     pub(crate) async fn check_domain_id(&self) -> Result<(), AutoSealError> {
         let path = self.config_path.clone();
-        let loaded = tokio::task::spawn_blocking(move || Config::load(&path).ok()).await;
+        let loaded = Config::neighbour(&path).call(move || Config::load(&path).ok()).await;
         let has_id = loaded.ok().flatten().map_or(self.has_domain_id, |it| it.domain.is_some());
         self.next_start_lacks_domain_id.store(!has_id, Ordering::Relaxed);
         if has_id { Ok(()) } else { Err(AutoSealError::Kms(NO_DOMAIN_ID.to_owned())) }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use conclave_client::Endpoint;
 use conclave_kms::links::LinkInfo;
+use conclave_neighbour::Neighbour;
 use conclave_pki::TlsMaterial;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -29,8 +30,8 @@ pub(super) struct Connected {
 /// Reads the TLS files of the link `name`. `None`: the link uses the node's own certificate.
 pub(super) async fn load_tls(node: &Node, name: &str) -> Result<Option<LinkTls>, String> {
     let (dir, name) = (node.config.links_dir.clone(), name.to_owned());
-    let loading = tokio::task::spawn_blocking(move || LinkTls::load(&dir, &name));
-    loading.await.map_err(|error| error.to_string())?
+    let files = Neighbour::at("the link's TLS files in", &dir.join(&name));
+    files.call(move || LinkTls::load(&dir, &name)).await.map_err(|error| error.to_string())?
 }
 
 /// Returns the link's connection, or opens a new connection.

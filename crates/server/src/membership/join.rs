@@ -42,7 +42,7 @@ impl JoinTokenFile {
         for member in self.token.peers.iter().cycle() {
             if is_member(&node) {
                 info!("this node is a member; delete the file of its join token");
-                return node.renew_start_keys();
+                return node.renew_start_keys().await;
             }
             let pause = match self.request_join(&node, member, retry).await {
                 // The membership arrives through the Raft log.

@@ -145,6 +145,8 @@ fn register_findings(registry: &mut Registry, node: &Node) {
     };
     gauges(registry, "findings", "Problems that this node reports", FindingKind::all().map(count));
     counter(registry, "task_failures", "Background tasks that panicked", node.tasks.failures());
+    let dropped = conclave_neighbour::stderr::health().lines_dropped;
+    counter(registry, "log_lines_dropped", "Log lines that standard error did not take", dropped);
     counter(registry, "panics", "Panics in any task or thread", PANICS.load(Ordering::Relaxed));
 }
 

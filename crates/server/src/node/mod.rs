@@ -28,6 +28,7 @@ mod membership_state;
 pub(crate) mod pending;
 pub(crate) mod refusal_log;
 pub(crate) mod start_error;
+mod start_keys;
 pub(crate) mod throttle;
 
 use std::sync::Arc;
@@ -65,8 +66,7 @@ use self::throttle::Throttles;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::data_dir::domain::DomainDir;
-use crate::data_dir::error::DataDirError;
-use crate::data_dir::files::{create_cache_dir, put_start_code};
+use crate::data_dir::files::create_cache_dir;
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 use crate::hosted::region::check_region;
@@ -142,6 +142,7 @@ pub(crate) struct Node {
 
 impl Node {
     /// Opens the data directory, and hosts the stored domain, if any.
+    // Blocking: nothing serves yet, and the node cannot start without these files.
     pub(crate) async fn start(
         mut config: Config,
         commit: &'static str,
@@ -407,25 +408,6 @@ impl Node {
         (!hosted.replica.has_quorum()).then(|| NO_QUORUM.to_owned())
     }
 
-    /// The current start keys. `conclave operator seal` replaces the keys.
-    pub(crate) fn start_keys(&self) -> Arc<StartKeys> {
-        self.start_keys.read().clone()
-    }
-
-    fn write_start_code(&self) -> Result<(), DataDirError> {
-        let file = &self.config.start_code_file;
-        let start_keys = self.start_keys();
-        if start_keys.is_from_join_token {
-            return put_start_code(file, &self.name, None);
-        }
-        // The log must not be a source of start codes, because the log also quotes other machines.
-        info!(
-            ?file,
-            "to add or unseal this node, take the start code from this file, never from a log"
-        );
-        put_start_code(file, &self.name, Some(&start_keys.code))
-    }
-
     /// The entry of this node in the members record.
     pub(crate) fn member_record(&self, raft_id: u64) -> Member {
         Member {
@@ -437,35 +419,6 @@ impl Node {
             zone: self.config.zone.clone(),
             enrolment_key: self.enrolment.public().as_bytes().to_vec(),
             ..Member::default()
-        }
-    }
-
-    /// Wipes all keys, and keeps the node sealed until an operator acts. New start keys prevent a
-    /// replay of recorded operator shares.
-    pub(crate) fn wipe_by_operator(&self, hosted: &HostedDomain) {
-        // Replace the start keys first, so a running recovery notices the wipe. Write the file
-        // last, because the disk may hang.
-        self.replace_start_keys();
-        hosted.wipe_by_operator();
-        *self.membership.pending_init.lock() = None;
-        *self.membership.pending_operators.lock() = None;
-        self.write_new_start_code();
-    }
-
-    /// Replaces the start keys, which invalidates all earlier messages to this process.
-    pub(crate) fn renew_start_keys(&self) {
-        self.replace_start_keys();
-        self.write_new_start_code();
-    }
-
-    fn replace_start_keys(&self) {
-        let keys = Arc::new(StartKeys::generate(&self.enrolment.public(), &mut SystemEntropy));
-        *self.start_keys.write() = keys;
-    }
-
-    fn write_new_start_code(&self) {
-        if let Err(error) = self.write_start_code() {
-            warn!(%error, "the file with the start code has an old code; restart this node");
         }
     }
 

@@ -53,6 +53,7 @@ pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>
         warn!(reason, "all keys wiped");
         node.wipe_by_operator(hosted);
         hosted.set_obstacle(cause, reason);
+        node.publish_start_code().await;
     }
 }
 

@@ -172,7 +172,7 @@ fn enter_shares(
 /// sealed node writes nothing into the domain, so the audit entry comes first; without a quorum,
 /// the entry follows when the node is open again.
 pub(crate) async fn seal_node(
-    node: &Node,
+    node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
     caller: &Caller,
 ) -> Result<(), RequestError> {
@@ -216,5 +216,6 @@ pub(crate) async fn seal_node(
     // The audit entry names the caller. The node's log has more readers, so the log names only the
     // certificate.
     warn!(certificate_serial = caller.certificate_serial, "sealed by an operator: all keys wiped");
+    node.publish_start_code().await;
     Ok(())
 }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use conclave_input::time::DAY_SECS;
 use conclave_input::time::unix_secs;
+use conclave_neighbour::Neighbour;
 use conclave_pki::{
     ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     api_server_config, peer_server_config, sigv4_server_config,
@@ -126,6 +127,11 @@ impl Certificates {
         Arc::clone(&self.active.borrow())
     }
 
+    /// The thread for every read of the configured files while the node serves.
+    pub fn neighbour(&self) -> Neighbour {
+        Neighbour::at("the TLS files of", &self.source.configured.cert)
+    }
+
     /// Subscribes to reloads.
     pub fn watch(&self) -> watch::Receiver<Arc<ActiveTls>> {
         self.active.subscribe()
@@ -195,7 +201,7 @@ impl Certificates {
                 _ = hangup.recv() => true,
             };
             let source = self.source.clone();
-            let Ok(digest) = tokio::task::spawn_blocking(move || source.digest()).await else {
+            let Ok(digest) = self.neighbour().call(move || source.digest()).await else {
                 continue;
             };
             match schedule.next_action(digest.clone(), forced, Instant::now()) {
@@ -249,7 +255,7 @@ impl Certificates {
         let mut accepted = self.configured.lock().await;
         let source = self.source.clone();
         let choose = move || source.choose(SystemTime::now()).map_err(|error| error.to_string());
-        let chosen = tokio::task::spawn_blocking(choose).await.map_err(|it| it.to_string())??;
+        let chosen = self.neighbour().call(choose).await.map_err(|it| it.to_string())??;
         let Chosen { material, configured, renewed_problem } = chosen;
         let is_replaced = configured.digest() != accepted.digest();
         if !is_replaced && material.identity() == self.active().material.identity() {

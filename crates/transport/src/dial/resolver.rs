@@ -43,6 +43,7 @@ struct Names {
 impl Resolver {
     /// The resolver of this process, which asks the operating system.
     pub fn system() -> Self {
+        // Blocking: each lookup runs on a thread of its own.
         static SYSTEM: LazyLock<Resolver> =
             LazyLock::new(|| Resolver::new(|host| Ok((host, 0).to_socket_addrs()?.collect())));
         SYSTEM.clone()

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use conclave_neighbour::Neighbour;
 use rustix::fs::OFlags;
 use tracing::warn;
 
@@ -26,15 +27,19 @@ const DIR_MODE: u32 = 0o750;
 const INDEX_DIGITS: usize = 20;
 /// The time that another program may take from its last read to the removal of the file.
 const ENDANGERED_TIME: Duration = Duration::from_secs(5);
+/// A large batch may take longer than the usual deadline on a slow mount.
+const APPEND_DEADLINE: Duration = Duration::from_secs(30);
 /// Further files for an index have `.1` to `.9` after the index.
 const COPY_MAX: u8 = 9;
 
 /// The files of one target on this node.
 pub(super) struct RotatedFiles {
     series: Arc<FileSeries>,
+    dir: Neighbour,
     /// The newest file, with the index of its next event. A failure ends the file, because a second
-    /// fsync would not report the failure again.
-    current: Option<(OpenFile, u64)>,
+    /// fsync would not report the failure again. It is closed between two batches, because even
+    /// closing a file waits for a mount that hangs.
+    current: Option<(FileState, u64)>,
     /// The last writes, oldest first. A repetition is not listed, so no event is repeated forever.
     recent: Vec<RecentWrite>,
     /// The index after the last written event.
@@ -70,8 +75,9 @@ struct RecentWrite {
 impl RotatedFiles {
     pub(super) fn new(settings: FileSettings, target: &str, node: &str) -> Self {
         let (prefix, suffix) = (format!("{target}-"), format!("-{node}.jsonl"));
+        let dir = Neighbour::at("the audit directory", &settings.dir);
         let series = Arc::new(FileSeries { settings, prefix, suffix });
-        Self { series, current: None, recent: Vec::new(), written_end: 0 }
+        Self { series, dir, current: None, recent: Vec::new(), written_end: 0 }
     }
 
     /// Returns when `events`, which begin with entry `first`, are durable.
@@ -81,14 +87,15 @@ impl RotatedFiles {
         let (series, is_repetition) = (Arc::clone(&self.series), first < self.written_end);
         // A repetition gets a new name, so that a move does not replace the original.
         let append = move || series.append(current, first, is_repetition.into(), &text);
-        let (file, deleted) = tokio::task::spawn_blocking(append).await?.map_err(|error| {
+        let appended = self.dir.call_within(APPEND_DEADLINE, append).await?;
+        let (file, deleted) = appended.map_err(|error| {
             io::Error::other(format!("{}: {error}", self.series.settings.dir.display()))
         })?;
         let end = first + events.len() as u64;
         self.recent.retain(|write| !deleted.contains(&write.file.path));
         if !is_repetition {
             let (entries, time) = (first..end, Instant::now());
-            self.recent.push(RecentWrite { entries, file: file.state.clone(), time });
+            self.recent.push(RecentWrite { entries, file: file.clone(), time });
             self.written_end = end;
         }
         self.current = Some((file, end));
@@ -96,18 +103,20 @@ impl RotatedFiles {
     }
 
     /// Returns the entries to write again. `now` is a time before the call.
-    pub(super) async fn take_endangered(&mut self, now: Instant) -> Range<u64> {
+    pub(super) async fn take_endangered(&mut self, now: Instant) -> io::Result<Range<u64>> {
+        if self.recent.is_empty() {
+            return Ok(0..0);
+        }
         let recent = self.recent.clone();
         let find = move || {
             let lost = recent.into_iter().filter(|write| !write.file.is_intact());
             lost.map(|write| write.entries).reduce(|first, last| first.start..last.end)
         };
-        // The search cannot panic, so an error means that the node stops.
-        let endangered = tokio::task::spawn_blocking(find).await.ok().flatten().unwrap_or(0..0);
+        let endangered = self.dir.call(find).await?.unwrap_or(0..0);
         self.recent.retain(|write| {
             now < write.time + ENDANGERED_TIME && !endangered.contains(&write.entries.start)
         });
-        endangered
+        Ok(endangered)
     }
 }
 
@@ -117,20 +126,27 @@ impl FileState {
         let found = self.path.symlink_metadata();
         found.is_ok_and(|found| found.ino() == self.inode && found.len() >= self.len)
     }
+
+    /// Opens the file again, unless another program has moved, truncated or taken it.
+    fn reopen(self) -> Option<OpenFile> {
+        let file = append_options().open(&self.path).ok()?;
+        let found = file.metadata().ok()?;
+        (found.ino() == self.inode && found.len() >= self.len)
+            .then_some(OpenFile { file, state: self })
+    }
 }
 
 impl FileSeries {
     /// Also returns the old files that were deleted.
     fn append(
         &self,
-        current: Option<OpenFile>,
+        current: Option<FileState>,
         first: u64,
         copy_min: u8,
         text: &str,
-    ) -> io::Result<(OpenFile, Vec<PathBuf>)> {
-        let has_room =
-            |open: &OpenFile| open.state.len < self.settings.file_bytes && open.state.is_intact();
-        let (mut open, is_new) = match current.filter(has_room) {
+    ) -> io::Result<(FileState, Vec<PathBuf>)> {
+        let has_room = |file: &FileState| file.len < self.settings.file_bytes;
+        let (mut open, is_new) = match current.filter(has_room).and_then(FileState::reopen) {
             Some(open) => (open, false),
             None => (self.create(first, copy_min)?, true),
         };
@@ -146,7 +162,7 @@ impl FileSeries {
                 warn!(dir = %dir.display(), %error, "cannot keep the limit audit.files.files_max; delete the old files by hand");
             }
         }
-        Ok((open, deleted))
+        Ok((open.state, deleted))
     }
 
     /// Creates the file for entry `first`, or continues the file of a failed attempt.
@@ -194,15 +210,15 @@ impl FileSeries {
     }
 }
 
+fn append_options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.read(true).append(true).custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
+    options
+}
+
 /// Opens or creates a file for appending, and ends a torn last line.
 fn open_for_lines(path: &Path) -> io::Result<OpenFile> {
-    let mut file = OpenOptions::new()
-        .read(true)
-        .append(true)
-        .create(true)
-        .mode(FILE_MODE)
-        .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
-        .open(path)?;
+    let mut file = append_options().create(true).mode(FILE_MODE).open(path)?;
     let mut last_byte = *b"\n";
     if let Some(offset) = file.metadata()?.len().checked_sub(1) {
         file.read_exact_at(&mut last_byte, offset)?;
@@ -247,7 +263,10 @@ mod tests {
             [read(0), read(2), read(3)],
             [None, Some("torn\n2\n".into()), Some("3\n".into())]
         );
-        assert!(files.take_endangered(start).await.is_empty(), "files_max repeats nothing");
+        assert!(
+            files.take_endangered(start).await.unwrap().is_empty(),
+            "files_max repeats nothing"
+        );
         fs::remove_file(path(dir, 3, "")).unwrap();
         append(&mut files, 4).await;
         append(&mut files, 5).await;
@@ -286,19 +305,21 @@ mod tests {
             let (dir, start) = (temp.path().join("events"), Instant::now());
             let mut files = files_in(&dir, 99, None);
             append(&mut files, 0).await;
-            assert!(files.take_endangered(Instant::now() + ENDANGERED_TIME).await.is_empty());
+            assert!(
+                files.take_endangered(Instant::now() + ENDANGERED_TIME).await.unwrap().is_empty()
+            );
             append(&mut files, 1).await;
             append(&mut files, 2).await;
             take_away(&path(&dir, 0, "")).unwrap();
             append(&mut files, 3).await;
             assert_eq!(fs::read_to_string(path(&dir, 3, "")).unwrap(), "3\n");
 
-            assert_eq!(files.take_endangered(start).await, 1..3);
+            assert_eq!(files.take_endangered(start).await.unwrap(), 1..3);
             append(&mut files, 1).await;
             append(&mut files, 2).await;
             assert_eq!(fs::read_to_string(path(&dir, 1, ".1")).unwrap(), "1\n2\n");
             fs::remove_file(path(&dir, 1, ".1")).unwrap();
-            assert!(files.take_endangered(start).await.is_empty());
+            assert!(files.take_endangered(start).await.unwrap().is_empty());
         }
     }
 

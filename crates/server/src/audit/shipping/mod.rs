@@ -198,7 +198,9 @@ impl Shipper {
         if let Sink::Files(files) = &mut self.sink
             && self.repeated.is_empty()
         {
-            self.repeated = files.take_endangered(Instant::now()).await;
+            let endangered = files.take_endangered(Instant::now()).await;
+            self.repeated =
+                endangered.map_err(|error| Failure { reason: error.to_string(), batch: None })?;
         }
         self.repeated.start = self.repeated.start.max(kept_from);
         while !self.repeated.is_empty() {

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use conclave_audit::Utc;
 use conclave_input::read_pem;
+use conclave_neighbour::Neighbour;
 use conclave_pki::parse_certified_key;
 use conclave_transport::{Resolver, TcpConnection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -102,10 +103,11 @@ impl SyslogSender {
     async fn send_frames(&self, frames: &[u8]) -> io::Result<Duration> {
         let SyslogSettings { host, port, accept_tcp_close, .. } = &self.settings;
         let settings = self.settings.clone();
-        let tls = tokio::task::spawn_blocking(move || load_tls(&settings)).await??;
-        let connector = TlsConnector::from(Arc::new(tls));
+        let files = Neighbour::at("the TLS files for syslog, with the CA", &settings.ca);
+        let tls = files.call(move || load_tls(&settings)).await??;
+        let tls = TlsConnector::from(Arc::new(tls));
         let name = host.to_str();
-        let handshake = |tcp: TcpConnection| connector.connect(host.clone(), tcp.stream);
+        let handshake = |tcp: TcpConnection| tls.connect(host.clone(), tcp.stream);
         let mut stream = Resolver::system().connect(&name, *port, STEP_TIMEOUT, handshake).await?;
         for chunk in frames.chunks(WRITE_BYTES) {
             timeout(STEP_TIMEOUT, stream.write_all(chunk)).await??;
