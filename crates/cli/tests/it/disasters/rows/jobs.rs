@@ -107,6 +107,8 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
                 "locked memory",
                 "lookups of names",
                 "member record",
+                "neighbours",
+                "record check",
                 "name",
                 "peer listener",
                 "probe listener",
