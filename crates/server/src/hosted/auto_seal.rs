@@ -7,7 +7,9 @@
 //! Only the domain id in the configuration exposes such a disk. So a KMS unwraps nothing without
 //! this setting.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::sharing::Share;
@@ -20,6 +22,7 @@ use conclave_seal::kms::{KmsContext, KmsKeyArn};
 use conclave_seal::shares::wrapped::WrappingKey;
 use conclave_seal::{DomainId, EpochNumber, RaftId, SealId, WrappedShare};
 use conclave_transport::wait_while_isolated;
+use parking_lot::Mutex;
 
 use super::hsm_token::HsmToken;
 use super::status_texts::{HSM_FAILED, KMS_FAILED, NO_DOMAIN_ID, NO_HSM};
@@ -72,6 +75,9 @@ pub(crate) struct AutoSeals {
     /// Whether this process has checked its share files against a configured domain id.
     has_domain_id: bool,
     config_path: PathBuf,
+    data_dir: PathBuf,
+    /// Whether each KMS's secret file was on the data disk at its last use.
+    secret_places: Mutex<BTreeMap<PathBuf, bool>>,
     /// The last result of [`Self::check_domain_id`].
     next_start_lacks_domain_id: AtomicBool,
 }
@@ -91,6 +97,8 @@ impl AutoSeals {
             name: name.to_owned(),
             has_domain_id: config.domain.is_some(),
             config_path: config.path.clone(),
+            data_dir: config.data_dir.clone(),
+            secret_places: Mutex::default(),
             next_start_lacks_domain_id: AtomicBool::new(false),
         }
     }
@@ -109,6 +117,26 @@ impl AutoSeals {
         })
     }
 
+    /// Whether a thief of the data disk would also get the credentials for `kms`.
+    pub(crate) fn has_secret_on_data_disk(&self, kms: &RemoteKms) -> bool {
+        kms.settings()
+            .secret_file()
+            .is_some_and(|file| self.secret_places.lock().get(file) == Some(&true))
+    }
+
+    async fn locate_secret(&self, kms: &RemoteKms) {
+        let Some(file) = kms.settings().secret_file() else { return };
+        let secret = file.to_owned();
+        let data_dir = self.data_dir.clone();
+        let compare = move || {
+            let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+            device(&secret).is_some_and(|it| Some(it) == device(&data_dir))
+        };
+        if let Ok(is_same) = Neighbour::at("the seal's file", file).call(compare).await {
+            self.secret_places.lock().insert(file.to_owned(), is_same);
+        }
+    }
+
     /// Encrypts a share of this node with the KMS key `kms_key`, or else with the HSM.
     pub(crate) async fn wrap(
         &self,
@@ -122,6 +150,7 @@ impl AutoSeals {
         };
         wait_while_isolated().await;
         let context = KmsContext::of_share(self.domain, &self.name, epoch);
+        self.locate_secret(self.kms(key)?).await;
         let made = self.kms(key)?.new_data_key(&context).await;
         let (data_key, encrypted) = made.map_err(|error| AutoSealError::Kms(error.to_string()))?;
         let (keys, own) = ((&data_key, encrypted), (self.name.as_str(), share));
@@ -194,6 +223,7 @@ impl AutoSeals {
         };
         wait_while_isolated().await;
         let context = KmsContext::of_share(self.domain, &self.name, share.epoch);
+        self.locate_secret(self.kms(&encrypted.key)?).await;
         let data_key = self.kms(&encrypted.key)?.decrypt(&encrypted.ciphertext, &context).await;
         let data_key = data_key.map_err(|error| AutoSealError::of(share, error))?;
         share.decrypt_with(&data_key, &self.name).map_err(|error| AutoSealError::of(share, error))

@@ -1,8 +1,5 @@
 //! The rules for the seal `kms` that depend on the records of the domain, and the seal's status.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-
 use conclave_api::error::{RequestError, precondition};
 use conclave_pki::domain::SIGNED_KEY_LEN;
 use conclave_proto::v1::KmsSealStatus;
@@ -58,10 +55,7 @@ impl HostedDomain {
         if self.auto_seals.lacks_domain_id() {
             status.problem = NO_DOMAIN_ID.to_owned();
         }
-        let device = |path: &Path| path.metadata().ok().map(|file| file.dev());
-        let of_secret = kms.settings().secret_file().and_then(device);
-        status.credentials_on_data_disk =
-            of_secret.is_some() && of_secret == device(&self.dir.path);
+        status.credentials_on_data_disk = self.auto_seals.has_secret_on_data_disk(kms);
         let is_needed = |id: &DomainId| status.needed_domains.contains(&id.0.to_vec());
         status.needs_own_domain = self.all_ids().or_omit().iter().any(is_needed);
         Some(status)

@@ -19,6 +19,7 @@ use conclave_neighbour::Neighbour;
 use rustix::fs::OFlags;
 use tracing::warn;
 
+use super::mount_guard::MountGuard;
 use crate::config::audit::FileSettings;
 
 /// Events name keys, principals and addresses. The group is for the log shipper.
@@ -50,6 +51,7 @@ struct FileSeries {
     settings: FileSettings,
     prefix: String,
     suffix: String,
+    mount: MountGuard,
 }
 
 struct OpenFile {
@@ -76,8 +78,16 @@ impl RotatedFiles {
     pub(super) fn new(settings: FileSettings, target: &str, node: &str) -> Self {
         let (prefix, suffix) = (format!("{target}-"), format!("-{node}.jsonl"));
         let dir = Neighbour::at("the audit directory", &settings.dir);
-        let series = Arc::new(FileSeries { settings, prefix, suffix });
+        let series =
+            Arc::new(FileSeries { settings, prefix, suffix, mount: MountGuard::default() });
         Self { series, dir, current: None, recent: Vec::new(), written_end: 0 }
+    }
+
+    /// Notes the directory's mount, because a node may become the leader only after it has vanished.
+    pub(super) async fn note_mount(&self) {
+        let series = Arc::clone(&self.series);
+        // The first write reports any failure.
+        let _ = self.dir.call(move || series.mount.check(&series.settings.dir)).await;
     }
 
     /// Returns when `events`, which begin with entry `first`, are durable.
@@ -167,7 +177,8 @@ impl FileSeries {
 
     /// Creates the file for entry `first`, or continues the file of a failed attempt.
     fn create(&self, first: u64, mut copy: u8) -> io::Result<OpenFile> {
-        let Self { settings, prefix, suffix } = self;
+        let Self { settings, prefix, suffix, mount } = self;
+        mount.check(&settings.dir)?;
         DirBuilder::new().recursive(true).mode(DIR_MODE).create(&settings.dir)?;
         loop {
             let mark = if copy == 0 { String::new() } else { format!(".{copy}") };

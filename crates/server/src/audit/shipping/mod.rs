@@ -9,6 +9,7 @@
 
 mod batch;
 mod files;
+mod mount_guard;
 mod stall;
 mod syslog;
 
@@ -129,6 +130,9 @@ impl Shipper {
     }
 
     async fn run(mut self, hosted: &Arc<HostedDomain>) {
+        if let Sink::Files(files) = &self.sink {
+            files.note_mount().await;
+        }
         loop {
             let status = hosted.replica.status();
             let is_leader = hosted.is_open()
