@@ -9,6 +9,7 @@
 //! snapshots/<sha256>.snap
 //! audit/<number>-<chain hash>.seg  a segment of the audit log; backups share full segments
 //! keys/<log index>-<sha256>.keys   an object of the key journal: newer key versions
+//! identity/<id>                    marks the repository of the key journal
 //! ```
 //!
 //! The repository is not trusted. A node signs the manifest with the domain's identity key, and
@@ -16,6 +17,8 @@
 //!
 //! - `manifest`: signs, parses and authenticates manifests.
 //! - `repository`: opens a location, and finds manifests. `storage`, `local` and `s3` do the I/O.
+//! - `neighbours`: keeps a hanging directory or file away from the threads that serve requests.
+//! - `identity`: tells the repository from an empty mount point.
 //! - `root`: the second prefix under which a bucket can have older backups.
 //! - `verify`: checks a backup against its manifest, and downloads a backup.
 //! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
@@ -27,10 +30,12 @@
 mod catalog;
 mod create;
 mod error;
+mod identity;
 mod journal;
 mod journal_retention;
 mod local;
 mod manifest;
+mod neighbours;
 mod repository;
 mod retention;
 mod root;
@@ -42,11 +47,13 @@ mod verify;
 pub use catalog::{Catalog, ListedBackup};
 pub use create::{BackupSource, CreatedBackup};
 pub use error::{BackupError, Defect};
+pub use identity::identity_object;
 pub use journal::{
     EncodedObject, JOURNAL_FORMAT, Journal, JournalCoverage, JournalFault, JournalObject,
     JournalProblem, OBJECT_BYTES_MAX, ObjectName, read_restores, write_restores,
 };
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
+pub use neighbours::directory_neighbour;
 pub use repository::{Location, Repository};
 pub use retention::Pruned;
 #[cfg(feature = "s3")]

@@ -7,14 +7,15 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use conclave_neighbour::Neighbour;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek};
 
 use crate::error::{BackupError, Defect};
 use crate::local::LocalStorage;
 use crate::manifest::{MANIFEST_BYTES_MAX, SignedManifest};
+use crate::neighbours::{NODE_WAIT_MAX, call, directory_neighbour};
 use crate::root::Root;
 #[cfg(feature = "s3")]
 use crate::s3::{S3Storage, has_credentials};
@@ -64,6 +65,31 @@ impl fmt::Display for Location {
 }
 
 impl Location {
+    /// Creates a missing folder with mode 700. Blocks.
+    fn create_folder(&self) -> Result<(), BackupError> {
+        let Self::Folder(path) = self else { return Ok(()) };
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+        created.map_err(|error| self.failed("create", error))
+    }
+
+    /// Runs `open` on a thread of the directory, or of the files that a client for S3 loads.
+    async fn open_on_neighbour<T: Send + 'static>(
+        &self,
+        open: fn(&Self) -> Result<T, BackupError>,
+    ) -> Result<T, BackupError> {
+        let neighbour = match self {
+            Self::Folder(path) => directory_neighbour(path),
+            Self::S3 { .. } => Neighbour::new(format!("the CA bundle for {self}")),
+        };
+        let location = self.clone();
+        let runtime = tokio::runtime::Handle::current();
+        let opened = call(&neighbour, NODE_WAIT_MAX, move || {
+            let _entered = runtime.enter();
+            open(&location)
+        });
+        opened.await.map_err(|error| self.failed("open", error))?
+    }
+
     pub(crate) fn failed(&self, verb: &'static str, reason: impl ToString) -> BackupError {
         let advice = match self {
             Self::Folder(_) => "; check the location, the permissions and the free space",
@@ -88,13 +114,18 @@ pub struct Repository {
 }
 
 impl Repository {
-    /// Opens an existing repository.
+    /// Opens an existing repository for a command. This blocks, and later calls wait for a directory
+    /// without a limit, so a node uses [`Repository::connect`] instead.
     ///
     /// # Errors
     /// If the folder does not exist, or the `AWS_*` variables are invalid.
     pub fn open(location: &Location) -> Result<Self, BackupError> {
+        Self::open_with(location, Duration::MAX)
+    }
+
+    fn open_with(location: &Location, wait_max: Duration) -> Result<Self, BackupError> {
         let storage = match location {
-            Location::Folder(path) => LocalStorage::open(path).map(Arc::new).map(Storage::Folder),
+            Location::Folder(path) => LocalStorage::open(path, wait_max).map(Storage::Folder),
             #[cfg(not(feature = "s3"))]
             Location::S3 { .. } => return Err(BackupError::BuiltWithoutS3(location.to_string())),
             #[cfg(feature = "s3")]
@@ -113,11 +144,33 @@ impl Repository {
     /// # Errors
     /// If the folder cannot be created.
     pub fn open_or_create(location: &Location) -> Result<Self, BackupError> {
-        if let Location::Folder(path) = location {
-            let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-            created.map_err(|error| location.failed("create", error))?;
-        }
+        location.create_folder()?;
         Self::open(location)
+    }
+
+    /// Opens a repository for a node: nothing blocks, and a call to a hanging directory fails.
+    /// `None` if the directory does not exist.
+    ///
+    /// # Errors
+    /// If the directory fails or hangs, or the `AWS_*` variables are invalid.
+    pub async fn connect(location: &Location) -> Result<Option<Self>, BackupError> {
+        let opened = location.open_on_neighbour(|location| match location {
+            Location::Folder(path) if matches!(path.try_exists(), Ok(false)) => Ok(None),
+            _ => Self::open_with(location, NODE_WAIT_MAX).map(Some),
+        });
+        opened.await
+    }
+
+    /// Like [`Repository::connect`], and creates a missing directory with mode 700.
+    ///
+    /// # Errors
+    /// If the directory cannot be created.
+    pub async fn connect_or_create(location: &Location) -> Result<Self, BackupError> {
+        let opened = location.open_on_neighbour(|location| {
+            location.create_folder()?;
+            Self::open_with(location, NODE_WAIT_MAX)
+        });
+        opened.await
     }
 
     /// The ids of all backups, oldest first.

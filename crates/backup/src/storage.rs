@@ -1,10 +1,9 @@
 //! Lists, reads, writes and deletes objects, in a folder or in an S3 bucket.
 
 use std::io;
-use std::sync::Arc;
 use std::time::SystemTime;
 
-use tokio::io::{AsyncBufRead, AsyncRead, AsyncSeek, AsyncWriteExt};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncSeek};
 
 use crate::local::LocalStorage;
 #[cfg(feature = "s3")]
@@ -15,7 +14,7 @@ pub(crate) type ObjectReader = Box<dyn AsyncBufRead + Send + Unpin>;
 /// A missing object is the error [`io::ErrorKind::NotFound`].
 #[derive(Debug)]
 pub(crate) enum Storage {
-    Folder(Arc<LocalStorage>),
+    Folder(LocalStorage),
     #[cfg(feature = "s3")]
     S3(Box<S3Storage>),
 }
@@ -42,7 +41,7 @@ impl Storage {
     /// The objects in a subfolder, with the time of their last change.
     pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Vec<(String, SystemTime)>> {
         match self {
-            Self::Folder(folder) => in_folder(folder, subfolder, LocalStorage::list).await,
+            Self::Folder(folder) => folder.list(subfolder).await,
             #[cfg(feature = "s3")]
             Self::S3(s3) => s3.list(subfolder).await,
         }
@@ -52,9 +51,8 @@ impl Storage {
     pub(crate) async fn read(&self, object: &str) -> io::Result<(ObjectReader, u64)> {
         match self {
             Self::Folder(folder) => {
-                let (file, bytes) = in_folder(folder, object, LocalStorage::read).await?;
-                let file = tokio::fs::File::from_std(file);
-                Ok((Box::new(tokio::io::BufReader::with_capacity(1 << 20, file)), bytes))
+                let (reader, bytes) = folder.read(object).await?;
+                Ok((Box::new(reader), bytes))
             }
             #[cfg(feature = "s3")]
             Self::S3(s3) => {
@@ -71,15 +69,7 @@ impl Storage {
         content: impl AsyncRead + AsyncSeek + Unpin,
     ) -> io::Result<()> {
         match self {
-            Self::Folder(folder) => {
-                let mut content = tokio::io::BufReader::with_capacity(1 << 20, content);
-                let (new, file) = in_folder(folder, object, LocalStorage::create).await?;
-                let mut file = tokio::fs::File::from_std(file);
-                tokio::io::copy_buf(&mut content, &mut file).await?;
-                file.flush().await?;
-                let file = file.into_std().await;
-                blocking(move || new.commit(&file)).await
-            }
+            Self::Folder(folder) => folder.write(object, content).await,
             #[cfg(feature = "s3")]
             Self::S3(s3) => s3.write(object, content).await,
         }
@@ -87,14 +77,14 @@ impl Storage {
 
     pub(crate) async fn delete(&self, object: &str) -> io::Result<()> {
         match self {
-            Self::Folder(folder) => in_folder(folder, object, LocalStorage::delete).await,
+            Self::Folder(folder) => folder.delete(object).await,
             #[cfg(feature = "s3")]
             Self::S3(s3) => s3.delete(object).await,
         }
     }
 }
 
-/// Runs blocking work outside the threads that serve requests.
+/// Runs long computations outside the threads that serve requests.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
@@ -102,13 +92,4 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
         // Only a shutdown of the runtime cancels the work, and then drops this task too.
         Err(_) => std::future::pending().await,
     }
-}
-
-async fn in_folder<T: Send + 'static>(
-    folder: &Arc<LocalStorage>,
-    name: &str,
-    method: fn(&LocalStorage, &str) -> T,
-) -> T {
-    let (folder, name) = (Arc::clone(folder), name.to_owned());
-    blocking(move || method(&folder, &name)).await
 }

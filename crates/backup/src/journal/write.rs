@@ -70,7 +70,7 @@ impl Repository {
     }
 
     /// The length of an object. `None` if it is missing or empty.
-    pub(super) async fn length(&self, object: &str) -> Result<Option<u64>, BackupError> {
+    pub(crate) async fn length(&self, object: &str) -> Result<Option<u64>, BackupError> {
         match self.reader(object).await {
             Ok((_, bytes)) => Ok(Some(bytes)),
             Err(Defect::Missing { .. } | Defect::Empty { .. }) => Ok(None),

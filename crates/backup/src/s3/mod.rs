@@ -4,11 +4,15 @@
 //!
 //! - `variables`: the `AWS_*` variables.
 //! - `transport` and `trust`: HTTP with a limit for stalls, and the trusted certificates.
+//! - `hedging`: copies of a small request that gets no response.
+//! - `token_file`: credentials from a file that may hang.
 //! - `failure` and `xml`: the cause of a failure, and listings with foreign objects.
 
 mod failure;
+mod hedging;
 #[cfg(test)]
 mod tests;
+mod token_file;
 mod transport;
 mod trust;
 mod variables;
@@ -29,6 +33,7 @@ use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt};
 use tokio_util::io::StreamReader;
 
 use self::failure::{Failure, FailureKind};
+use self::token_file::isolate_token_file;
 use self::transport::Transport;
 pub(crate) use self::variables::has_credentials;
 use self::variables::{Variables, read_variables};
@@ -56,7 +61,7 @@ pub(crate) struct S3Storage {
 }
 
 impl S3Storage {
-    /// Sends no request.
+    /// Sends no request, but blocks while it reads the trusted certificates.
     pub(crate) fn open(bucket: &str, prefix: &str) -> io::Result<Self> {
         Self::open_with(bucket, prefix, read_variables(std::env::vars_os())?)
     }
@@ -77,6 +82,7 @@ impl S3Storage {
             .with_retry(retry)
             // Objects are deleted one by one, and not every store has the call for several.
             .with_disable_bulk_delete(true);
+        let builder = isolate_token_file(builder, &transport).map_err(Failure::from)?;
         let client = builder.clone().build().map_err(Failure::from)?;
         let checksum_client = match builder.get_config_value(&AmazonS3ConfigKey::Checksum) {
             Some(_) => None,

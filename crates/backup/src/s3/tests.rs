@@ -204,6 +204,47 @@ async fn a_slow_download_succeeds_and_a_stall_fails() {
 }
 
 #[tokio::test]
+async fn a_small_silent_request_is_repeated_long_before_the_stall_limit() {
+    let store = Store::start();
+    let s3 = open(&store, &[("AWS_READ_TIMEOUT", "1h")]);
+    fail_first(&store, 1, Response::silence());
+    tokio::time::timeout(Duration::from_secs(60), write(&s3, b"key")).await.unwrap().unwrap();
+    assert_eq!(read(&s3, OBJECT).await.unwrap(), b"key");
+}
+
+/// A pipe without a writer stands for a file on a hanging mount.
+#[test]
+fn a_hanging_token_file_holds_no_thread_of_the_runtime() {
+    let store = Store::start();
+    store.bucket().set_rule(|request| {
+        let credentials = r#"{"AccessKeyId": "a", "SecretAccessKey": "b", "Token": "c",
+            "Expiration": "2100-01-01T00:00:00Z"}"#;
+        (request.headers["authorization"] == "token").then(|| Response::new(200, credentials))
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("token");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &file, 0o600.into()).unwrap();
+    let mut variables = store.variables();
+    variables.retain(|(name, _)| !name.contains("ACCESS_KEY"));
+    variables.push(("AWS_CONTAINER_CREDENTIALS_FULL_URI".into(), store.endpoint()));
+    variables.push(("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE".into(), file.display().to_string()));
+    variables.push(("AWS_METADATA_ENDPOINT".into(), store.endpoint()));
+    let variables = variables.into_iter().map(|(name, value)| (name.into(), value.into()));
+
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(async {
+        let s3 = S3Storage::open_with("bucket", "p", read_variables(variables).unwrap()).unwrap();
+        let mut written = std::pin::pin!(write(&s3, b"key"));
+        assert!(futures::poll!(&mut written).is_pending());
+        let other_work = tokio::task::spawn_blocking(|| ());
+        let other_work = tokio::time::timeout(Duration::from_secs(30), other_work).await;
+        std::fs::write(&file, "token").unwrap();
+        assert!(other_work.is_ok());
+        written.await.unwrap();
+    });
+}
+
+#[tokio::test]
 async fn a_wrong_scheme_is_named() {
     let store = Store::start();
     assert_fails(try_open(&store, "p", &[("AWS_ALLOW_HTTP", "false")]), &["AWS_ALLOW_HTTP=true"]);

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::failure::{Failure, describe};
+use super::hedging::Hedging;
 use super::trust::tls_config;
 use super::variables::{HttpSettings, parse_switch};
 use super::xml::{StoreError, without_foreign_objects};
@@ -45,6 +46,7 @@ pub(super) struct Transport {
     stall_limit: Duration,
     request_limit: Option<Duration>,
     has_seen_versions: Arc<AtomicBool>,
+    hedging: Arc<Hedging>,
 }
 
 impl Transport {
@@ -87,7 +89,15 @@ impl Transport {
             stall_limit: settings.stall_limit,
             request_limit: settings.request_limit,
             has_seen_versions: Arc::default(),
+            hedging: Arc::default(),
         })
+    }
+
+    /// The library allows plain HTTP for metadata services, and forbids plain HTTP for STS.
+    pub(super) fn with_options(&self, options: &ClientOptions) -> Self {
+        let allows_http = options.get_config_value(&ClientConfigKey::AllowHttp);
+        let allows_http = allows_http.as_deref().and_then(parse_switch) == Some(true);
+        Self { allows_http, ..self.clone() }
     }
 
     /// Whether a response has shown that the bucket keeps old versions of objects.
@@ -153,7 +163,8 @@ impl Transport {
             counted_body(body, progress)
         };
         let request = http::Request::from_parts(head, body).try_into().map_err(broken)?;
-        let response = until_stall(self.client.execute(request), sent, self.stall_limit).await;
+        let response = self.hedging.execute(&self.client, request);
+        let response = until_stall(response, sent, self.stall_limit).await;
         let mut response = response.ok_or_else(stalled)?.map_err(broken)?;
 
         let mut received = http::Response::new(Vec::new());
@@ -182,11 +193,8 @@ impl HttpService for Transport {
 }
 
 impl HttpConnector for Transport {
-    /// The library allows plain HTTP for metadata services, and forbids plain HTTP for STS.
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let allows_http = options.get_config_value(&ClientConfigKey::AllowHttp);
-        let allows_http = allows_http.as_deref().and_then(parse_switch) == Some(true);
-        Ok(HttpClient::new(Self { allows_http, ..self.clone() }))
+        Ok(HttpClient::new(self.with_options(options)))
     }
 }
 
