@@ -12,6 +12,7 @@ use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 use crate::error::{BackupError, Defect};
 use crate::journal::JournalCoverage;
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
+use crate::neighbours::{NODE_WAIT_MAX, call, scratch_neighbour};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
 use crate::storage::blocking;
@@ -112,7 +113,9 @@ async fn fetch_segment<S: BackupSource>(
 /// Receives the snapshot into a temporary file, and the manifest into memory.
 async fn receive<S: BackupSource>(source: &S) -> Result<(tokio::fs::File, Vec<u8>), S::Error> {
     let scratch = |error| S::Error::from(BackupError::Scratch(error));
-    let mut snapshot = tokio::fs::File::from_std(tempfile::tempfile().map_err(scratch)?);
+    let neighbour = scratch_neighbour(&std::env::temp_dir());
+    let file = call(&neighbour, NODE_WAIT_MAX, tempfile::tempfile).await.flatten();
+    let mut snapshot = tokio::fs::File::from_std(file.map_err(scratch)?);
     let mut manifest = Vec::new();
     let mut chunks = source.create().await?;
     while let Some(chunk) = chunks.try_next().await? {

@@ -22,6 +22,11 @@ pub fn directory_neighbour(path: &Path) -> Neighbour {
     Neighbour::with_threads(name, DIRECTORY_THREADS_MAX)
 }
 
+/// The threads that create temporary files in `path`.
+pub(crate) fn scratch_neighbour(path: &Path) -> Neighbour {
+    Neighbour::at("the temporary directory", path)
+}
+
 /// Runs `work` on a thread of `neighbour`. If the work has begun but misses the neighbour's
 /// deadline, this goes on waiting, for `wait_max` in total.
 pub(crate) async fn call<T: Send + 'static>(

@@ -73,7 +73,7 @@ impl Location {
     }
 
     /// Runs `open` on a thread of the directory, or of the files that a client for S3 loads.
-    async fn open_on_neighbour<T: Send + 'static>(
+    async fn call<T: Send + 'static>(
         &self,
         open: fn(&Self) -> Result<T, BackupError>,
     ) -> Result<T, BackupError> {
@@ -154,7 +154,7 @@ impl Repository {
     /// # Errors
     /// If the directory fails or hangs, or the `AWS_*` variables are invalid.
     pub async fn connect(location: &Location) -> Result<Option<Self>, BackupError> {
-        let opened = location.open_on_neighbour(|location| match location {
+        let opened = location.call(|location| match location {
             Location::Folder(path) if matches!(path.try_exists(), Ok(false)) => Ok(None),
             _ => Self::open_with(location, NODE_WAIT_MAX).map(Some),
         });
@@ -166,7 +166,7 @@ impl Repository {
     /// # Errors
     /// If the directory cannot be created.
     pub async fn connect_or_create(location: &Location) -> Result<Self, BackupError> {
-        let opened = location.open_on_neighbour(|location| {
+        let opened = location.call(|location| {
             location.create_folder()?;
             Self::open_with(location, NODE_WAIT_MAX)
         });

@@ -1,7 +1,7 @@
 //! Reads every byte of a backup, and compares the bytes with the manifest.
 
 use std::collections::HashSet;
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -19,6 +19,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt};
 use crate::error::{BackupError, Defect};
 use crate::journal::JournalCoverage;
 use crate::manifest::{Manifest, Segment};
+use crate::neighbours::{NODE_WAIT_MAX, call, scratch_neighbour};
 use crate::repository::Repository;
 use crate::storage::blocking;
 
@@ -109,6 +110,7 @@ impl Repository {
         let backup = self.download_snapshot(manifest).await?;
         for segment in &manifest.segments {
             let path = backup.audit_dir().join(format!("{:016x}.seg", segment.number));
+            // Blocking: only commands download a whole backup.
             tokio::fs::write(path, self.segment_file(manifest, segment).await?).await?;
         }
         Ok(backup)
@@ -122,11 +124,17 @@ impl Repository {
         &self,
         manifest: &Manifest,
     ) -> Result<DownloadedBackup, BackupError> {
-        let dir = tempfile::Builder::new()
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir_in(&self.scratch)?;
+        let scratch = self.scratch.clone();
+        let neighbour = scratch_neighbour(&scratch);
+        let created = call(&neighbour, NODE_WAIT_MAX, move || {
+            let dir = tempfile::Builder::new()
+                .permissions(Permissions::from_mode(0o700))
+                .tempdir_in(scratch)?;
+            File::create(dir.path().join("snapshot")).map(|file| (dir, file))
+        });
+        let (dir, file) = created.await??;
         let path = dir.path().join("snapshot");
-        self.copy_snapshot(manifest, tokio::fs::File::create(&path).await?).await?;
+        self.copy_snapshot(manifest, tokio::fs::File::from_std(file)).await?;
         let (domain, object) = (manifest.domain.0, manifest.snapshot_object());
         let keys = blocking(move || read_keys(&path, domain)).await;
         let keys = keys.map_err(|error| Defect::unreadable(&object, error).of(&manifest.id))?;

@@ -2,7 +2,7 @@
 //! and the offline step of a recovery.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use conclave_backup::Manifest;
 use conclave_kms::journal::{JournalMode, read_backlog, read_confirmed_object, read_settings};
@@ -34,6 +34,7 @@ pub(crate) struct JournalTerms {
 #[derive(Debug, Default)]
 pub(crate) struct JournalProgress {
     wants_backup: AtomicBool,
+    checked_start: AtomicU64,
     restore: Mutex<RestoreOutcome>,
 }
 
@@ -113,6 +114,15 @@ impl JournalProgress {
         self.wants_backup.store(wants_backup, Ordering::Relaxed);
     }
 
+    /// The last start of the journal for which the findings tell whether this node has the repository.
+    pub(crate) fn checked_start(&self) -> u64 {
+        self.checked_start.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_checked_start(&self, start: u64) {
+        self.checked_start.store(start, Ordering::Release);
+    }
+
     pub(crate) fn restore_outcome(&self) -> RestoreOutcome {
         self.restore.lock().clone()
     }
@@ -125,8 +135,11 @@ impl JournalProgress {
 /// The state of the journal, from public records.
 pub(crate) fn read_journal_status(view: &impl View) -> Result<JournalStatus, ReadError> {
     let backlog = read_backlog(view)?;
+    let settings = read_settings(view)?;
     Ok(JournalStatus {
-        mode: read_settings(view)?.mode.name().to_owned(),
+        mode: settings.mode.name().to_owned(),
+        starts: settings.starts,
+        repository: public::JOURNAL_REPOSITORY.read(view)?.unwrap_or_default().location,
         waiting_keys: backlog.keys,
         blocked_keys: backlog.blocked_keys,
         oldest_waiting_ms: backlog.oldest_ms.unwrap_or_default(),

@@ -127,6 +127,8 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         ca_not_after: active.material.issuer_expiry().not_after,
         certificate_renew_after: active.material.expiry().renew_after,
         ca_renew_after: active.material.issuer_expiry().renew_after,
+        // Before the findings, which must be at least as new.
+        journal_checked_start: Some(hosted.journal.checked_start()),
         findings: node.findings.list(),
         hsm_status: hosted.auto_seals.hsm().map(HsmToken::status).unwrap_or_default(),
         kms_seal,
@@ -435,6 +437,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         certificate_renew_after: report.certificate_renew_after,
         ca_renew_after: report.ca_renew_after,
         findings: report.findings,
+        journal_checked_start: report.journal_checked_start,
         hsm_status: report.hsm_status,
         kms_seal: report.kms_seal,
         activity: report.activity,

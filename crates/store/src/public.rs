@@ -6,8 +6,8 @@
 use conclave_proto::audit::AuditCursor;
 use conclave_proto::record::{
     Admissions, Backups, ClientHold, ConfirmedObject, Domain, DomainKeys, Drills, FeatureLevel,
-    JournalRestores, JournalSettings, Members, OperatorKey, Placement, PublicKeys, ShareCounter,
-    ShareEpoch, ShareProofs,
+    JournalRepository, JournalRestores, JournalSettings, Members, OperatorKey, Placement,
+    PublicKeys, ShareCounter, ShareEpoch, ShareProofs,
 };
 use prost::Message;
 
@@ -75,6 +75,8 @@ public_records! {
     JOURNAL_RESTORES: JournalRestores = Backups, 3, |blob| decode::<Backups>(blob)?.restores;
     /// The newest object of the key journal that a leader has read back.
     JOURNAL_OBJECT: ConfirmedObject = Backups, 4, |blob| decode::<Backups>(blob)?.journal_object;
+    /// The identity of the key journal's repository.
+    JOURNAL_REPOSITORY: JournalRepository = Backups, 5, |blob| decode::<Backups>(blob)?.repository;
     /// The start of the kept audit history. Absent before the first archiving.
     AUDIT_START: AuditCursor = AuditCursors, 0, decode;
     /// The running drill, and earlier results.

@@ -104,7 +104,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::JournalRepositoryDiffers => warning(
             JOURNAL,
             "does not share the repository of the key journal",
-            "give all nodes the same bucket or shared directory in `[backup]`, and restart them one at a time",
+            "check the mount on this node, and give all nodes the same bucket or shared directory in `[backup]`. Only if the repository has moved or is lost, run `conclave backup journal set MODE --adopt`",
         ),
         FindingKind::JournalObjectsKept => warning(
             JOURNAL,

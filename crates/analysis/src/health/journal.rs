@@ -38,6 +38,7 @@ pub fn to_json(journal: &JournalStatus) -> Value {
         "waiting_since": time(journal.oldest_waiting_ms),
         "last_saved": time(journal.last_saved_ms),
         "awaits_backup": journal.awaits_backup,
+        "repository": (!journal.repository.is_empty()).then_some(&journal.repository),
     })
 }
 

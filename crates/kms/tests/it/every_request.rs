@@ -88,7 +88,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::RegisterServiceRequest { name: "s3".to_owned(), principal: "uma".to_owned() },
         v1::RemoveServiceRequest { name: "s3".to_owned() },
         v1::ListServicesRequest {},
-        v1::SetBackupJournalRequest { mode: "follow".to_owned() },
+        v1::SetBackupJournalRequest { mode: "follow".to_owned(), adopt: false },
         v1::DeleteImportedKeyMaterialRequest { key_id: key.clone(), ..Default::default() },
         encrypt(&alias, b"plaintext"),
         decrypt(&ciphertext),

@@ -3,7 +3,9 @@
 //! `source` produces the data, and `record` notes a verified backup in the replicated state. Both
 //! serve `conclave backup create` through `rpc`, and the node's own job in `schedule`.
 //! `journal` saves the key versions between two backups, and adds them after a restore.
+//! `access` opens the repository for both jobs, and checks its identity.
 
+mod access;
 pub(crate) mod journal;
 pub(crate) mod record;
 pub(crate) mod schedule;

@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use conclave_api::error::RequestError;
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{
-    BackupError, BackupSource, Catalog, Location, Manifest, Pruned, Repository, Segment,
+    BackupError, BackupSource, Catalog, CreatedBackup, Manifest, Pruned, Repository, Segment,
     VerifiedSegments,
 };
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::create_backup_response::Chunk;
-use conclave_store::ReadError;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use tokio::time::sleep;
 use tracing::{error, info, warn};
 
+use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::backup::record::{ListUpdate, add_backup};
 use crate::backup::source::{segment_file, stream_backup};
 use crate::config::BackupSchedule;
@@ -32,58 +32,93 @@ use crate::execute::system_events::{
     SystemEvent, commit_event_without_retry, record_event, record_or_defer_event,
 };
 use crate::findings::FindingKind;
-use crate::hosted::HostedDomain;
 use crate::key_journal::JournalTerms;
 use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a failure, unless backups are more frequent.
-const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// The pause after a failure doubles between these bounds, unless backups are more frequent.
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(10);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+/// How often the job looks whether a repository is back. Unlike a run, a look leaves no audit entry.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// While the key journal waits for a backup, the pause doubles from [`POLL_INTERVAL`] up to this.
 const JOURNAL_RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// The longest head start of each member over the next member.
 const STAGGER_MAX: Duration = Duration::from_secs(300);
 
 /// Returns at once on a node without `[backup]`.
-pub(crate) async fn run_backup_job(DomainHost { node, hosted }: DomainHost) {
+pub(crate) async fn run_backup_job(host: DomainHost) {
+    let DomainHost { node, hosted } = &host;
     let Some(schedule) = &node.config.backup else { return };
-    let job = BackupJob { hosted, schedule };
-    let mut newest = None;
+    let access = RepositoryAccess::new(hosted, &schedule.to);
+    let mut job = BackupJob { host: &host, schedule, access, newest: None, owes_retention: false };
+    let mut pause = RETRY_AFTER_MIN;
     let mut journal_pause = POLL_INTERVAL;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        if job.hosted.journal.wants_backup() {
-            newest = None;
-        }
-        if !job.is_due(newest.as_ref()) {
+        sleep(POLL_INTERVAL).await;
+        if !job.is_due(job.newest.as_ref().filter(|_| !hosted.journal.wants_backup())) {
             continue;
         }
-        let Err(error) = job.run(&mut newest).await else {
-            journal_pause = POLL_INTERVAL;
-            node.findings.clear(FindingKind::BackupFailing, "");
-            continue;
+        let error = match job.run().await {
+            Ok(()) => {
+                pause = RETRY_AFTER_MIN;
+                journal_pause = POLL_INTERVAL;
+                node.findings.clear(FindingKind::BackupFailing, "");
+                continue;
+            }
+            Err(AccessError::AwaitsAdoption) => continue,
+            Err(error) => error,
         };
-        node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
-        error!(location = %schedule.to, reason = error.to_string(), "the scheduled backup failed");
-        // A store may quote the signed request in its error, so only the log has the reason.
-        node.findings.raise(FindingKind::BackupFailing, "", "the last run has failed");
-        let refused =
-            "the scheduled backup or its retention has failed; see the node's log".to_owned();
-        let end = event(vec![Step::End.to_parameter()]);
-        record_or_defer_event(&job.hosted, SystemEvent { refused, ..end }).await;
-        job.pause_after_failure(journal_pause).await;
+        job.report_failure(&error).await;
+        tokio::select! {
+            () = sleep(pause.min(schedule.every).saturating_sub(POLL_INTERVAL)) => {}
+            () = job.wait_for_journal_request(journal_pause) => {}
+            () = job.wait_for_end_of_outage() => {}
+        }
+        pause = (pause * 2).min(RETRY_AFTER_MAX);
         journal_pause = (journal_pause * 2).min(JOURNAL_RETRY_AFTER_MAX);
     }
 }
 
 struct BackupJob<'a> {
-    hosted: Arc<HostedDomain>,
+    host: &'a DomainHost,
     schedule: &'a BackupSchedule,
+    access: RepositoryAccess<'a>,
+    /// `None` until a run has made or found a recent backup.
+    newest: Option<KnownBackup>,
+    /// Whether an outage has interrupted the retention, which runs only after a new backup.
+    owes_retention: bool,
+}
+
+struct KnownBackup {
+    log_index: u64,
+    /// Cluster time.
+    time_ms: u64,
+    operator_generation: u64,
+    first_seen: Instant,
+}
+
+impl KnownBackup {
+    fn new(manifest: &Manifest) -> Self {
+        Self {
+            log_index: manifest.log_index,
+            time_ms: manifest.checkpoint.time_ms,
+            operator_generation: manifest.operator_generation,
+            first_seen: Instant::now(),
+        }
+    }
+
+    /// No wrong clock can stop the job: a backup from the future counts as old, and a backup ages
+    /// even while the cluster time stands still.
+    fn age(&self, cluster_ms: u64, now: Instant) -> Duration {
+        Duration::from_millis(cluster_ms.abs_diff(self.time_ms)).max(now - self.first_seen)
+    }
 }
 
 impl BackupJob<'_> {
-    fn is_due(&self, newest: Option<&Manifest>) -> bool {
-        let (hosted, every) = (&self.hosted, self.schedule.every);
+    fn is_due(&self, newest: Option<&KnownBackup>) -> bool {
+        let hosted = &self.host.hosted;
+        let every = self.schedule.every;
         // A backup would fail on the same records, which have their own finding.
         let (Ok(roster), Ok(operator)) = (hosted.roster(), hosted.operator_key()) else {
             return false;
@@ -93,56 +128,76 @@ impl BackupJob<'_> {
         let (Some(rank), Some(now_ms)) = (rank, hosted.replica.now_ms()) else { return false };
         let wait = every + STAGGER_MAX.min(every / 10) * rank as u32;
         let generation = operator.map(|operator| operator.generation.0);
-        // A backup from the future does not count, so a wrong clock cannot stop the job.
         let is_recent = newest.is_some_and(|newest| {
-            Duration::from_millis(now_ms.abs_diff(newest.checkpoint.time_ms)) < wait
+            newest.age(now_ms, Instant::now()) < wait
                 && Some(newest.operator_generation) == generation
         });
         // A partial node has its own finding, and makes its backup once the history is complete.
         let is_complete = hosted.replica.history().missing.is_empty();
         let can_run = hosted.is_open() && hosted.replica.has_quorum() && is_complete;
-        can_run && !hosted.is_restoring_keys() && !is_recent
-    }
-
-    /// Ends early, after `journal_pause`, if the key journal waits for a backup.
-    async fn pause_after_failure(&self, journal_pause: Duration) {
-        let pause = RETRY_AFTER.min(self.schedule.every).saturating_sub(POLL_INTERVAL);
-        let began = Instant::now();
-        while let Some(left) = pause.checked_sub(began.elapsed())
-            && !(self.hosted.journal.wants_backup() && began.elapsed() >= journal_pause)
-        {
-            tokio::time::sleep(left.min(POLL_INTERVAL)).await;
-        }
+        can_run && !hosted.is_restoring_keys() && (!is_recent || self.owes_retention)
     }
 
     /// Makes a backup, unless another node was faster. Sets `newest` even if the retention fails.
-    async fn run(&self, newest: &mut Option<Manifest>) -> Result<(), JobError> {
-        let (hosted, location) = (&self.hosted, &self.schedule.to);
-        let repository = Repository::open_or_create(location)?;
-        let catalog = repository.catalog().await.unwrap_or_default();
-        let journal = JournalTerms::read(&hosted.replica.view())?;
-        if let Some(found) = self.find_newest(&catalog)
-            && !self.is_due(Some(found))
-            && journal.as_ref().is_none_or(|terms| terms.accepts(found))
-            && repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_ok()
-        {
-            let is_recorded = journal.map(|terms| terms.is_recorded(&hosted.replica.view()));
-            if is_recorded.transpose()? == Some(false) {
-                self.record(found).await?;
-            }
-            *newest = Some(found.clone());
+    async fn run(&mut self) -> Result<(), AccessError> {
+        let hosted = &self.host.hosted;
+        let location = &self.schedule.to;
+        let previous = self.newest.take();
+        let repository = self.access.open(None).await?;
+        self.newest = self.find_recent(&repository, previous).await?;
+        if self.newest.is_some() {
             hosted.journal.set_wants_backup(false);
             return Ok(());
         }
-        let created = repository.create(self, hosted.known_id()).await?;
+        let created = repository.create(&*self, hosted.known_id()).await?;
         for defect in &created.repaired {
             warn!(%location, %defect, "repaired a damaged file of earlier backups; check the storage");
         }
-        self.record(&created.manifest).await?;
-        *newest = Some(created.manifest.clone());
+        self.record(&repository, &created.manifest).await?;
+        self.newest = Some(KnownBackup::new(&created.manifest));
         hosted.journal.set_wants_backup(false);
+        let retention = self.apply_retention(&repository, &created).await;
+        // Only one further attempt, because credentials without the right to list look like an outage.
+        self.owes_retention =
+            retention.is_err() && !self.owes_retention && !self.is_repository_up().await;
+        Ok(retention?)
+    }
+
+    /// The newest backup in the repository, if it makes a new one unnecessary.
+    async fn find_recent(
+        &self,
+        repository: &Repository,
+        previous: Option<KnownBackup>,
+    ) -> Result<Option<KnownBackup>, AccessError> {
+        let replica = &self.host.hosted.replica;
+        let catalog = repository.catalog().await.unwrap_or_default();
+        let Some(found) = self.find_newest(&catalog) else { return Ok(None) };
+        let previous = previous.filter(|previous| previous.log_index >= found.log_index);
+        let first_seen = previous.map_or_else(Instant::now, |previous| previous.first_seen);
+        let known = KnownBackup { first_seen, ..KnownBackup::new(found) };
+        let journal = JournalTerms::read(&replica.view())?;
+        if self.is_due(Some(&known))
+            || journal.as_ref().is_some_and(|terms| !terms.accepts(found))
+            || repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_err()
+        {
+            return Ok(None);
+        }
+        let is_recorded = journal.map(|terms| terms.is_recorded(&replica.view())).transpose()?;
+        if is_recorded == Some(false) {
+            self.record(repository, found).await?;
+        }
+        Ok(Some(known))
+    }
+
+    /// The only place where a node deletes old backups and journal objects.
+    async fn apply_retention(
+        &self,
+        repository: &Repository,
+        created: &CreatedBackup,
+    ) -> Result<(), BackupError> {
+        let location = &self.schedule.to;
         let Pruned { deleted, keeps_versions } =
-            repository.prune(&created, self.schedule.keep).await?;
+            repository.prune(created, self.schedule.keep).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
         if keeps_versions && !deleted.is_empty() {
             info!(%location, "the bucket keeps versions, so deleted backups stay until a lifecycle rule expires them");
@@ -153,44 +208,89 @@ impl BackupJob<'_> {
     /// The newest backup of this history. An old group may have written later backups.
     fn find_newest<'c>(&self, catalog: &'c Catalog) -> Option<&'c Manifest> {
         let signed = catalog.backups().iter().rev().filter_map(|it| it.manifest.as_ref().ok());
-        let mut authentic = signed.filter_map(|it| it.authenticate(self.hosted.known_id()).ok());
-        authentic.find(|manifest| self.hosted.is_in_own_history(manifest.log_index))
+        let mut authentic =
+            signed.filter_map(|it| it.authenticate(self.host.hosted.known_id()).ok());
+        authentic.find(|manifest| self.host.hosted.is_in_own_history(manifest.log_index))
     }
 
     /// Tries several times, because other nodes may record their backups at the same moment.
-    async fn record(&self, manifest: &Manifest) -> Result<(), RequestError> {
-        let location = match &self.schedule.to {
-            Location::Folder(path) => format!("{}:{}", self.hosted.name, path.display()),
-            bucket @ Location::S3 { .. } => bucket.to_string(),
-        };
+    async fn record(
+        &self,
+        repository: &Repository,
+        manifest: &Manifest,
+    ) -> Result<(), AccessError> {
+        if manifest.journal.is_some() {
+            // The journal may have started or moved since the repository was opened.
+            self.access.confirm(repository).await?;
+        }
+        let location = self.access.label();
         let backup = VerifiedBackup { journal: manifest.journal, ..manifest.to_record(location) };
         let mut attempts_left = 10;
         loop {
             let ListUpdate { guards, writes, parameters } =
-                add_backup(&self.hosted, backup.clone())?;
-            match commit_event_without_retry(&self.hosted, &event(parameters), &writes, guards)
+                add_backup(&self.host.hosted, backup.clone())?;
+            match commit_event_without_retry(&self.host.hosted, &event(parameters), &writes, guards)
                 .await
             {
                 Err(_) if attempts_left > 0 => attempts_left -= 1,
-                committed => return committed.map(drop),
+                committed => return Ok(committed.map(drop)?),
             }
         }
+    }
+
+    async fn report_failure(&self, error: &AccessError) {
+        let DomainHost { node, hosted } = self.host;
+        let location = &self.schedule.to;
+        node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
+        error!(%location, reason = error.to_string(), "the scheduled backup failed");
+        let detail = match error {
+            AccessError::WrongLocation { .. } => error.to_string(),
+            // A store may quote the signed request in its error, so only the log has the reason.
+            _ => format!("the last run has failed for {location}"),
+        };
+        node.findings.raise(FindingKind::BackupFailing, "", detail);
+        let refused =
+            "the scheduled backup or its retention has failed; see the node's log".to_owned();
+        let end = event(vec![Step::End.to_parameter()]);
+        record_or_defer_event(hosted, SystemEvent { refused, ..end }).await;
+    }
+
+    async fn wait_for_journal_request(&self, pause_min: Duration) {
+        sleep(pause_min).await;
+        while !self.host.hosted.journal.wants_backup() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Never returns if the repository is up already, because the failure then has another cause.
+    async fn wait_for_end_of_outage(&self) {
+        if tokio::time::timeout(RETRY_AFTER_MIN, self.is_repository_up()).await == Ok(true) {
+            return std::future::pending().await;
+        }
+        while !self.is_repository_up().await {
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    async fn is_repository_up(&self) -> bool {
+        let Ok(repository) = self.access.open_adopted().await else { return false };
+        repository.ids().await.is_ok()
     }
 }
 
 impl BackupSource for BackupJob<'_> {
-    type Error = JobError;
+    type Error = AccessError;
 
-    async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, JobError>>, JobError> {
+    async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, AccessError>>, AccessError> {
         let begin = event(vec![Step::Begin.to_parameter()]);
-        let revision = record_event(&self.hosted, &begin).await?;
-        Ok(stream_backup(Arc::clone(&self.hosted), revision.log_index.0)
+        let revision = record_event(&self.host.hosted, &begin).await?;
+        Ok(stream_backup(Arc::clone(&self.host.hosted), revision.log_index.0)
             .map(|chunk| Ok(chunk?))
             .boxed())
     }
 
-    async fn segment(&self, segment: &Segment) -> Result<Vec<u8>, JobError> {
-        Ok(segment_file(&self.hosted, segment.number, segment.entries.end).await?)
+    async fn segment(&self, segment: &Segment) -> Result<Vec<u8>, AccessError> {
+        Ok(segment_file(&self.host.hosted, segment.number, segment.entries.end).await?)
     }
 }
 
@@ -198,13 +298,17 @@ fn event(parameters: Vec<(&'static str, String)>) -> SystemEvent {
     SystemEvent { action: AuditAction::CreateBackup.name(), parameters, ..SystemEvent::default() }
 }
 
-/// A failure of the node or of the repository.
-#[derive(Debug, thiserror::Error)]
-enum JobError {
-    #[error(transparent)]
-    Record(#[from] ReadError),
-    #[error(transparent)]
-    Node(#[from] RequestError),
-    #[error(transparent)]
-    Repository(#[from] BackupError),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_ages_if_the_cluster_time_runs_stands_still_or_is_behind_it() {
+        let first_seen = Instant::now();
+        let backup =
+            KnownBackup { log_index: 1, time_ms: 60_000, operator_generation: 1, first_seen };
+        let later = first_seen + Duration::from_secs(10);
+        let ages = [90_000, 60_000, 0].map(|cluster_ms| backup.age(cluster_ms, later).as_secs());
+        assert_eq!(ages, [30, 10, 60]);
+    }
 }

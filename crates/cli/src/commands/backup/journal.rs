@@ -21,8 +21,10 @@ use crate::{
     time::{now_ms, utc},
 };
 
-/// How long `set` waits for the nodes to check their repository, which they do once a second.
-const CHECK_WAIT: Duration = Duration::from_secs(3);
+/// How long `set` waits for the nodes to check their repository, if it needs all answers.
+const CHECK_WAIT: Duration = Duration::from_secs(20);
+/// How long it waits for what it can do without, such as the journal's first backup.
+const SHORT_WAIT: Duration = Duration::from_secs(3);
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
@@ -32,6 +34,9 @@ pub(crate) enum JournalCommand {
         /// The new mode. You can lower it even while the repository is down.
         #[arg(value_parser = PossibleValuesParser::new(JournalMode::ALL.map(describe_mode)))]
         mode: String,
+        /// Make the leader's present location the repository, even if it is empty, and back up into it.
+        #[arg(long)]
+        adopt: bool,
     },
     /// Show the mode, the keys that are not saved yet, and any problem.
     Status,
@@ -39,7 +44,7 @@ pub(crate) enum JournalCommand {
 
 pub(super) async fn run(app: &App, command: JournalCommand) -> Result<(), CliError> {
     match command {
-        JournalCommand::Set { mode } => set(app, &mode).await,
+        JournalCommand::Set { mode, adopt } => set(app, &mode, adopt).await,
         JournalCommand::Status => show_status(app).await,
     }
 }
@@ -52,7 +57,7 @@ fn describe_mode(mode: JournalMode) -> PossibleValue {
     })
 }
 
-async fn set(app: &App, mode: &str) -> Result<(), CliError> {
+async fn set(app: &App, mode: &str, adopt: bool) -> Result<(), CliError> {
     let (client, helper) = (app.client()?, app.client_without_request_id()?);
     let (off, require) = (JournalMode::Off.name(), JournalMode::Require.name());
     // A status that fails must not stop the change.
@@ -60,35 +65,52 @@ async fn set(app: &App, mode: &str) -> Result<(), CliError> {
         true => None,
         false => app.wait("waiting for the cluster", read_status(&helper)).await,
     };
-    let was_in =
-        |mode: &str| before.as_ref().and_then(journal::of).is_some_and(|it| it.mode == mode);
+    let earlier = before.as_ref().and_then(journal::of);
     let refuse = |cause: &str| {
         CliError::NotDone(format!(
             "the mode `require` could make new keys unusable: {cause}. Try again once the mode `follow` shows no problem in `conclave backup journal status`"
         ))
     };
-    if mode == require
-        && !was_in(require)
-        && let Some(cause) = before.as_ref().and_then(find_unfit_node)
+    if let Some(earlier) = earlier
+        && earlier.mode == JournalMode::Follow.name()
+        && mode == require
+        && !adopt
     {
-        return Err(refuse(&cause));
+        let check = wait_for_check(&helper, earlier.starts, CHECK_WAIT);
+        app.wait("checking the repository", check).await.map_err(|cause| refuse(&cause))?;
     }
-    let request = SetBackupJournalRequest { mode: mode.to_owned() };
+    let request = SetBackupJournalRequest { mode: mode.to_owned(), adopt };
     let reply = app.wait("waiting for the cluster", client.set_backup_journal(request)).await?;
-    // The nodes check their repository only while the journal is on.
-    if was_in(off)
-        && let Some(cause) = app.wait("checking the repository", wait_for_check(&helper)).await
-    {
-        if mode == require {
-            let undo = helper.set_backup_journal(SetBackupJournalRequest { mode: off.to_owned() });
-            return Err(match app.wait("turning the journal off again", undo).await {
-                Ok(_) => refuse(&cause),
-                Err(error) => CliError::NotDone(format!(
-                    "the mode is `require` now, but {cause}. Until then, run `conclave backup journal set follow`; lowering the mode has just failed: {error}"
-                )),
-            });
+    if adopt && !reply.value.adopt {
+        return Err(CliError::NotDone(format!(
+            "the mode is `{mode}`, but the node is too old to adopt a repository; upgrade all nodes, and repeat the command"
+        )));
+    }
+    // The nodes check their repository only while the journal is on, and again after each start.
+    if let Some(earlier) = earlier.filter(|earlier| adopt || !is_on(earlier)) {
+        let wait = if adopt || mode == require { CHECK_WAIT } else { SHORT_WAIT };
+        let check = wait_for_check(&helper, earlier.starts + 1, wait);
+        match app.wait("checking the repository", check).await {
+            Ok(()) => {}
+            Err(cause) if mode == require && earlier.mode != require => {
+                let undo = SetBackupJournalRequest { mode: earlier.mode.clone(), adopt: false };
+                let undone = app.wait("lowering the mode again", helper.set_backup_journal(undo));
+                return Err(match undone.await {
+                    Ok(_) => refuse(&cause),
+                    Err(error) => CliError::NotDone(format!(
+                        "the mode is `require` now, but {cause}. Until then, run `conclave backup journal set follow`; lowering the mode has just failed: {error}"
+                    )),
+                });
+            }
+            Err(cause) if adopt => {
+                return Err(CliError::NotDone(format!(
+                    "the mode is `{mode}`, and the leader was asked to adopt its location, but {cause}"
+                )));
+            }
+            Err(cause) => {
+                app.print_note(&format!("warning: the journal may save nothing: {cause}"))
+            }
         }
-        app.print_note(&format!("warning: the journal may save nothing: {cause}"));
     }
     app.show(&with_meta(json!({ "mode": mode }), &reply), |out| {
         write!(out, "{}", lines([("mode", mode.to_owned())]))?;
@@ -103,26 +125,53 @@ async fn read_status(client: &Client) -> Option<StatusResponse> {
     Some(client.status(StatusRequest { local_only: false }).await.ok()?.value)
 }
 
-/// The problem and the remedy of a node that lacks the common repository.
-fn find_unfit_node(status: &StatusResponse) -> Option<String> {
-    let code = FindingKind::JournalRepositoryDiffers.code();
-    let problem =
-        journal::find_problems(status, now_ms()).into_iter().find(|it| it.code == code)?;
-    Some(format!("{}; {}", printable(&problem.message), problem.next_step))
+/// Waits until the nodes have checked their locations for this `start` of the journal, and briefly
+/// for the first backup. The error is a problem with its remedy.
+async fn wait_for_check(client: &Client, start: u64, wait_max: Duration) -> Result<(), String> {
+    let began = Instant::now();
+    loop {
+        let status = read_status(client).await;
+        let is_late = began.elapsed() >= wait_max;
+        if let Some(status) = &status
+            && let Some(state) = journal::of(status)
+        {
+            // The repetition of a request id starts nothing.
+            let start = if is_late { state.starts } else { start };
+            let unchecked = find_unchecked_nodes(status, start);
+            if let Some(cause) = find_unfit_node(status, &unchecked) {
+                return Err(cause);
+            }
+            let has_backup = is_on(state) && !state.awaits_backup;
+            if unchecked.is_empty() && (has_backup || began.elapsed() >= SHORT_WAIT) {
+                return Ok(());
+            }
+            if is_late {
+                return Err(format!(
+                    "{} could not check the repository in time; see the logs of the nodes",
+                    printable(&unchecked.join(", "))
+                ));
+            }
+        } else if is_late {
+            return Err("the cluster gives no status; see `conclave doctor`".to_owned());
+        }
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
 }
 
-/// Waits for the journal's first backup, or for an [unfit node](find_unfit_node).
-async fn wait_for_check(client: &Client) -> Option<String> {
-    let deadline = Instant::now() + CHECK_WAIT;
-    loop {
-        tokio::time::sleep(POLL_PERIOD).await;
-        let status = read_status(client).await?;
-        let has_backup = journal::of(&status).is_some_and(|it| is_on(it) && !it.awaits_backup);
-        let cause = find_unfit_node(&status);
-        if cause.is_some() || has_backup || Instant::now() >= deadline {
-            return cause;
-        }
-    }
+/// The serving nodes whose findings are from before `start`. Version 0.4 does not tell.
+fn find_unchecked_nodes(status: &StatusResponse, start: u64) -> Vec<&str> {
+    let serving = status.nodes.iter().filter(|node| node.has_quorum);
+    let unchecked = serving.filter(|node| node.journal_checked_start.is_some_and(|it| it < start));
+    unchecked.map(|node| node.id.as_str()).collect()
+}
+
+/// The problem and the remedy of a node that lacks the common repository.
+fn find_unfit_node(status: &StatusResponse, unchecked: &[&str]) -> Option<String> {
+    let code = FindingKind::JournalRepositoryDiffers.code();
+    let mut problems = journal::find_problems(status, now_ms()).into_iter();
+    let problem =
+        problems.find(|it| it.code == code && !unchecked.contains(&it.subject.as_str()))?;
+    Some(format!("{}; {}", printable(&problem.message), problem.next_step))
 }
 
 async fn show_status(app: &App) -> Result<(), CliError> {
@@ -165,10 +214,15 @@ fn to_text(state: &JournalStatus) -> String {
         }
         false => "opens the journal",
     };
+    let repository = match state.repository.as_str() {
+        "" => "none is adopted yet".to_owned(),
+        location => printable(location),
+    };
     lines([
         mode,
         ("waiting", waiting),
         ("last saved", utc(state.last_saved_ms)),
         ("backup", backup.to_owned()),
+        ("repository", repository),
     ])
 }

@@ -227,7 +227,8 @@ async fn finish_description(
 
 /// A failure is only a warning, because nodes of an older version have no journal.
 async fn start_journal(app: &App, client: &Client) {
-    let request = SetBackupJournalRequest { mode: JournalMode::Follow.name().to_owned() };
+    let request =
+        SetBackupJournalRequest { mode: JournalMode::Follow.name().to_owned(), adopt: false };
     let set = app.wait("turning the key journal on", client.set_backup_journal(request)).await;
     app.print_warning(&match set {
         Ok(_) => "The key journal copies each new key version into the bucket.".to_owned(),

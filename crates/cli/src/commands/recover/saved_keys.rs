@@ -118,7 +118,7 @@ fn describe(journal: &JournalSummary) -> String {
     }
     lines.push(describe_mode(journal.mode));
     if journal.was_interrupted {
-        lines.push("WARNING: The key journal was off for a time, and lacks the keys of that time. Only a newer backup has them.".into());
+        lines.push("WARNING: The key journal was off or in another location for a time, and may lack the keys of that time. Only a newer backup has them.".into());
     }
     if let Some(error) = &journal.listing_error {
         lines.push(format!("WARNING: The key journal was not read, and adds no key: {error}"));

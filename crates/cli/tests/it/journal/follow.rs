@@ -54,12 +54,12 @@ fn a_killed_leader_a_change_of_members_and_the_loss_of_all_disks_lose_no_key() {
     wait_for("an unconfirmed object", LONG, || {
         is_reading_back.load(Ordering::Relaxed).then_some(())
     });
-    store.bucket().set_rule(|_| None);
     assert_eq!(store.bucket().keys(JOURNAL).len(), before.0.len() + 1);
     site.cluster.wait_same_head(&["n1", "n2", "n3"]);
     assert_eq!(site.call("backup journal status")["waiting_keys"], created.len());
     let leader = site.cluster.leader();
     site.kill(&leader);
+    store.bucket().set_rule(|_| None);
     site.wait_until_saved();
 
     // Later objects are under a domain key that the first backup lacks.

@@ -7,6 +7,7 @@ mod crash;
 mod damage;
 #[cfg(feature = "s3")]
 mod follow;
+mod identity;
 mod kills;
 #[cfg(feature = "s3")]
 mod outage;

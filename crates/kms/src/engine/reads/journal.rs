@@ -69,6 +69,11 @@ impl Reads<'_> {
         Ok(read_settings(self.view)?)
     }
 
+    pub(crate) fn journal_repository(&mut self) -> Result<record::JournalRepository, DecideError> {
+        self.guard(public::JOURNAL_REPOSITORY.id);
+        Ok(public::JOURNAL_REPOSITORY.read(self.view)?.unwrap_or_default())
+    }
+
     pub(crate) fn journal_mode(&mut self) -> Result<JournalMode, DecideError> {
         Ok(self.journal_settings()?.mode)
     }

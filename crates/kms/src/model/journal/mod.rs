@@ -28,8 +28,8 @@ pub enum JournalMode {
 pub struct JournalSettings {
     /// The present mode.
     pub mode: JournalMode,
-    /// How often the journal was turned on. Only a backup with this count has all keys that lack a
-    /// marker.
+    /// How often the journal was turned on or moved. Only a backup with this count has all keys that
+    /// lack a marker.
     pub starts: u64,
 }
 

@@ -10,6 +10,8 @@ use super::exception::Exception;
 pub enum JournalRefusal {
     #[error("{given:?} is no mode of the key journal; the modes are off, follow and require")]
     UnknownMode { given: String },
+    #[error("only the modes follow and require can adopt a repository")]
+    AdoptionWhileOff,
     #[error(
         "{arn} is waiting for its new key material to reach the backup repository; try again, or \
          see `conclave backup journal status`"
@@ -35,7 +37,7 @@ pub enum JournalRefusal {
 impl JournalRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
-            Self::UnknownMode { .. } => Exception::Validation,
+            Self::UnknownMode { .. } | Self::AdoptionWhileOff => Exception::Validation,
             Self::Unsaved { .. } | Self::OnlyRestored { .. } | Self::AccountUnusable { .. } => {
                 Exception::InvalidState
             }

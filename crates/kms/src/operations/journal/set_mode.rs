@@ -1,20 +1,29 @@
-//! SetBackupJournal: changes the mode of the key journal.
+//! SetBackupJournal: changes the mode of the key journal, and lets the leader adopt a repository.
 
 use conclave_proto::record::Backups;
 use conclave_store::{Write, public};
 use prost::Message;
 
 use crate::model::journal::JournalMode;
+use crate::model::refusal::journal::JournalRefusal;
 use crate::operations::prelude::*;
+
+/// A request that the leader cannot follow must not adopt an empty mount point weeks later.
+const ADOPTION_MS_MAX: u64 = 5 * 60_000;
 
 #[derive(Debug)]
 pub(crate) struct SetBackupJournal {
     mode: JournalMode,
+    adopt: bool,
 }
 
 impl SetBackupJournal {
     pub(crate) fn parse(request: v1::SetBackupJournalRequest) -> Result<Self, Refusal> {
-        Ok(Self { mode: JournalMode::parse(&request.mode)? })
+        let mode = JournalMode::parse(&request.mode)?;
+        if request.adopt && mode == JournalMode::Off {
+            return Err(JournalRefusal::AdoptionWhileOff.into());
+        }
+        Ok(Self { mode, adopt: request.adopt })
     }
 
     fn check_level(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
@@ -32,6 +41,9 @@ impl Operation for SetBackupJournal {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.put("Mode", self.mode.name());
+        if self.adopt {
+            audit.put("Adopt", "true");
+        }
     }
 
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
@@ -43,8 +55,17 @@ impl WriteOperation for SetBackupJournal {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         self.check_level(txn)?;
         let settings = txn.reads.journal_settings()?;
-        if settings.mode != self.mode {
-            let journal = Some(settings.with_mode(self.mode).to_record());
+        let mut next = settings.with_mode(self.mode);
+        if self.adopt {
+            // The location may lack saved keys, so the journal starts again from a new backup.
+            next.starts = settings.starts + 1;
+            let mut repository = txn.reads.journal_repository()?;
+            repository.adopt_until_ms = txn.now_ms + ADOPTION_MS_MAX;
+            let stored = Backups { repository: Some(repository), ..Backups::default() };
+            txn.write_all(&[Write::put(public::JOURNAL_REPOSITORY.id, stored.encode_to_vec())]);
+        }
+        if next != settings {
+            let journal = Some(next.to_record());
             let stored = Backups { journal, ..Backups::default() };
             txn.write_all(&[Write::put(public::JOURNAL_SETTINGS.id, stored.encode_to_vec())]);
         }
@@ -52,6 +73,6 @@ impl WriteOperation for SetBackupJournal {
     }
 
     fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
-        Response::SetBackupJournal(v1::SetBackupJournalResponse {})
+        Response::SetBackupJournal(v1::SetBackupJournalResponse { adopt: self.adopt })
     }
 }

@@ -20,6 +20,12 @@ fn golden_journal_records() {
         &record::Backups { journal_object: Some(object), ..Default::default() },
         "22050a016b1004",
     );
+    let repository =
+        record::JournalRepository { id: vec![7], location: "l".to_owned(), adopt_until_ms: 4 };
+    check(
+        &record::Backups { repository: Some(repository), ..Default::default() },
+        "32080a010712016c1804",
+    );
     let marker = record::Unsaved { nonce: 1, since_ms: 2, kind: 64, blocks_use: true };
     check(&marker, "090100000000000000100218402001");
     check(&record::BackingKey { unsaved: true, restored: true, ..Default::default() }, "50015801");

@@ -25,7 +25,7 @@ use crate::common::{CallResult, Service, decrypt};
 use crate::import_helpers::describe;
 
 fn set_mode(mode: &str) -> v1::SetBackupJournalRequest {
-    v1::SetBackupJournalRequest { mode: mode.to_owned() }
+    v1::SetBackupJournalRequest { mode: mode.to_owned(), adopt: false }
 }
 
 fn rotate(key: &str) -> v1::RotateKeyOnDemandRequest {

@@ -2,64 +2,66 @@
 //!
 //! Any node may become the leader, so all must use the same repository. With a folder on each
 //! machine, the objects would be scattered, and would be lost together with the machines. A node
-//! therefore looks for the newest backup and the newest object that the records name.
+//! therefore checks the identity of its location. A stale copy has the identity too, so the node
+//! also looks for the newest backup and the newest object that the records name.
 
 use std::time::{Duration, Instant};
 
-use conclave_backup::{BackupError, Defect, JournalCoverage, Location, ObjectName, Repository};
+use conclave_backup::{Defect, JournalCoverage, ObjectName};
 use conclave_kms::journal::read_confirmed_object;
 use conclave_proto::record::VerifiedBackup;
-use conclave_store::{ReadError, View};
-use tracing::debug;
+use conclave_store::{ReadError, View, public};
+use tracing::{debug, warn};
 
+use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::key_journal::JournalTerms;
 use crate::links::leader::is_open_leader;
 use crate::node::domain_host::DomainHost;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a node looks again for the same backup. A problem is checked at each poll.
+/// Short, because `conclave backup journal set` waits for the check.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a node looks again for the same backup.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How often it looks while there is a problem.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// How often the leader lists all objects: rarely, unless operators have objects to delete.
 const LIST_INTERVAL: Duration = Duration::from_secs(600);
 
-pub(crate) async fn check_repository(DomainHost { node, hosted }: DomainHost) {
-    let location = node.config.backup.as_ref().map(|schedule| &schedule.to);
-    let mut checked = None::<(Instant, Option<VerifiedBackup>)>;
+const JOB: &str = "journal repository";
+
+pub(crate) async fn check_repository(host: DomainHost) {
+    let DomainHost { node, hosted } = &host;
+    let schedule = node.config.backup.as_ref();
+    let access = schedule.map(|schedule| RepositoryAccess::new(hosted, &schedule.to));
+    let mut checked = None::<Expected>;
+    let mut next_check = Instant::now();
     let mut next_listing = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         // An unreadable record has its own finding.
-        let Ok(expected) = Expected::read(&hosted) else { continue };
-        let Some((expected, location)) = expected.as_ref().zip(location) else {
-            let problem = expected.map(|_| "this node has no section [backup]");
+        let Ok(expected) = Expected::read(hosted) else { continue };
+        let Some((expected, access)) = expected.as_ref().zip(access.as_ref()) else {
+            let problem = expected.as_ref().map(|_| "this node has no section [backup]");
             node.findings.set(FindingKind::JournalRepositoryDiffers, "", problem);
+            hosted.journal.set_checked_start(expected.map_or(0, |it| it.start));
             node.findings.clear(FindingKind::JournalObjectsKept, "");
+            node.findings.clear(FindingKind::JobFailing, JOB);
             checked = None;
             continue;
         };
-        let is_checked = checked.as_ref().is_some_and(|(at, backup)| {
-            at.elapsed() < CHECK_INTERVAL && *backup == expected.backup
-        });
-        if !is_checked {
-            checked = Some((Instant::now(), expected.backup.clone()));
-            match expected.find_missing(location).await {
-                // The retention of a newer backup may have deleted what the records named.
-                Ok(Some(_)) if expected.is_outdated(&hosted) => checked = None,
-                Ok(missing) => {
-                    checked = checked.filter(|_| missing.is_none());
-                    node.findings.set(FindingKind::JournalRepositoryDiffers, "", missing);
-                }
-                // The leader and the backup job report a store that fails.
-                Err(error) => debug!(%error, "cannot check the backup repository"),
-            }
+        if Instant::now() >= next_check || !checked.as_ref().is_some_and(|it| it.is_like(expected))
+        {
+            let pause = check_location(&host, access, expected).await;
+            next_check = Instant::now() + pause;
+            checked = Some(expected.clone());
         }
-        if !is_open_leader(&hosted) {
+        if !is_open_leader(hosted) {
             node.findings.clear(FindingKind::JournalObjectsKept, "");
             next_listing = Instant::now();
         } else if Instant::now() >= next_listing {
-            let kept = describe_other_histories(&hosted, location).await;
+            let kept = describe_other_histories(hosted, access).await;
             let is_clean = matches!(kept, Ok(None));
             next_listing = Instant::now() + if is_clean { LIST_INTERVAL } else { CHECK_INTERVAL };
             match kept {
@@ -70,9 +72,43 @@ pub(crate) async fn check_repository(DomainHost { node, hosted }: DomainHost) {
     }
 }
 
+/// Updates the findings about this node's location, and returns the time until the next check.
+async fn check_location(
+    DomainHost { node, hosted }: &DomainHost,
+    access: &RepositoryAccess<'_>,
+    expected: &Expected,
+) -> Duration {
+    let problem = match expected.find_missing(access).await {
+        // The retention of a newer backup may have deleted what the records named.
+        Ok(Some(_)) if expected.is_outdated(hosted) => return Duration::ZERO,
+        Ok(missing) => missing,
+        Err(wrong @ AccessError::WrongLocation { .. }) => Some(wrong.to_string()),
+        Err(AccessError::AwaitsAdoption) => return RETRY_AFTER,
+        Err(error) => {
+            if !node.findings.subjects(FindingKind::JobFailing).contains(JOB) {
+                warn!(reason = error.to_string(), "cannot check the backup repository");
+            }
+            // A store may quote the signed request in its error, so only the log has the reason.
+            let detail = format!("cannot read {}", access.location);
+            node.findings.raise(FindingKind::JobFailing, JOB, detail);
+            hosted.journal.set_checked_start(0);
+            return RETRY_AFTER;
+        }
+    };
+    node.findings.clear(FindingKind::JobFailing, JOB);
+    node.findings.set(FindingKind::JournalRepositoryDiffers, "", problem.as_ref());
+    hosted.journal.set_checked_start(expected.start);
+    if problem.is_some() { RETRY_AFTER } else { CHECK_INTERVAL }
+}
+
 /// What the common repository must have, according to the records.
+#[derive(Clone)]
 struct Expected {
-    /// The newest backup of a node's own job.
+    /// The number of the journal's last start.
+    start: u64,
+    /// Empty before the first adoption.
+    identity: Vec<u8>,
+    /// The newest backup of a node's own job, unless it is from before `start`, and so may be elsewhere.
     backup: Option<VerifiedBackup>,
     /// The last confirmed object, unless `backup` covers it.
     object: Option<ObjectName>,
@@ -87,25 +123,38 @@ impl Expected {
         let view = hosted.replica.view();
         let Some(terms) = JournalTerms::read(&view)? else { return Ok(None) };
         let backup = terms.scheduled_backups(&view)?.pop();
+        let start = terms.base.starts;
+        let backup = backup.filter(|it| it.journal.is_some_and(|base| base.starts == start));
+        let identity = public::JOURNAL_REPOSITORY.read(&view)?.unwrap_or_default().id;
         let confirmed = read_confirmed_object(&view)?;
         let object = confirmed.and_then(|object| ObjectName::parse(&object.name));
         let object =
             object.filter(|it| backup.as_ref().is_some_and(|base| base.log_index < it.log_index));
-        Ok(Some(Self { backup, object }))
+        Ok(Some(Self { start, identity, backup, object }))
+    }
+
+    /// Ignores the object, which changes with every new key.
+    fn is_like(&self, other: &Self) -> bool {
+        self.start == other.start && self.identity == other.identity && self.backup == other.backup
     }
 
     fn is_outdated(&self, hosted: &HostedDomain) -> bool {
-        !matches!(Self::read(hosted), Ok(Some(now)) if now.backup == self.backup)
+        !matches!(Self::read(hosted), Ok(Some(now)) if now.is_like(self))
     }
 
-    async fn find_missing(&self, location: &Location) -> Result<Option<String>, BackupError> {
-        let Some(VerifiedBackup { id, .. }) = &self.backup else { return Ok(None) };
-        let repository = Repository::open_or_create(location)?;
+    async fn find_missing(
+        &self,
+        access: &RepositoryAccess<'_>,
+    ) -> Result<Option<String>, AccessError> {
+        let repository = access.open_adopted().await?;
+        let Some(VerifiedBackup { id, location, .. }) = &self.backup else { return Ok(None) };
         match repository.manifest(id).await {
             Err(Defect::Missing { .. }) => {
-                return Ok(Some(format!("its repository lacks the newest scheduled backup, {id}")));
+                return Ok(Some(format!(
+                    "its repository lacks the newest scheduled backup, {id} of {location}"
+                )));
             }
-            Err(defect) => return Err(defect.of(id)),
+            Err(defect) => return Err(defect.of(id).into()),
             Ok(_) => {}
         }
         let Some(object) = self.object else { return Ok(None) };
@@ -117,9 +166,9 @@ impl Expected {
 /// Names the objects that no retention deletes. `None` if there are none.
 async fn describe_other_histories(
     hosted: &HostedDomain,
-    location: &Location,
-) -> Result<Option<String>, BackupError> {
-    let mut names = Repository::open_or_create(location)?.journal_names().await?;
+    access: &RepositoryAccess<'_>,
+) -> Result<Option<String>, AccessError> {
+    let mut names = access.open_adopted().await?.journal_names().await?;
     let history = hosted.roster()?.last_recovery();
     let view = hosted.replica.view();
     let applied = view.applied().0;

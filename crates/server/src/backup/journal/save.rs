@@ -1,8 +1,8 @@
 //! The leader's loop that saves new key versions. Each round has these steps:
 //!
 //! 1. Read the marked keys from one view of the records.
-//! 2. Make sure of a *base*: a backup in the repository that opens these records. Without a base,
-//!    ask the backup job for one, and wait. A running backup delays nothing else.
+//! 2. Check the repository's identity, and make sure of a *base*: a backup there that opens these
+//!    records. Without a base, ask the backup job for one, and wait.
 //! 3. Write one signed object, read it back, and check that the base is still there.
 //! 4. Delete the markers. A key that has changed since step 1 keeps its marker.
 //!
@@ -24,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
 use super::{CONCURRENT_TXNS, commit_together};
+use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
@@ -62,7 +63,7 @@ pub(crate) async fn run_key_journal(host: DomainHost) {
         failing_since = round.is_err().then(|| failing_since.unwrap_or_else(Instant::now));
         let is_late = failing_since.is_some_and(|since| since.elapsed() >= DELAY_MAX);
         let failure = round.as_ref().err();
-        let cause = failure.and_then(|error| error.detail(is_late && has_markers(hosted)));
+        let cause = failure.and_then(|error| saver.describe(error, is_late && has_markers(hosted)));
         node.findings.set(FindingKind::JournalFailing, "", cause);
         let of_node = failure.filter(|error| matches!(error, SaveError::Node(_)));
         node.findings.set(FindingKind::JobFailing, JOB, of_node.map(ToString::to_string));
@@ -100,23 +101,21 @@ enum SaveError {
     NoRepository,
     #[error("the leader waits for a backup with the present domain key and operator shares")]
     NoBase,
+    #[error("{0}")]
+    WrongLocation(String),
     #[error(transparent)]
     Repository(#[from] BackupError),
     #[error(transparent)]
     Node(#[from] RequestError),
 }
 
-impl SaveError {
-    /// The detail of the finding. A store may quote the signed request in its error, so only the
-    /// log has that reason.
-    fn detail(&self, has_late_keys: bool) -> Option<String> {
-        match self {
-            Self::NoRepository => Some(self.to_string()),
-            Self::NoBase => has_late_keys.then(|| self.to_string()),
-            Self::Repository(_) => {
-                Some("the backup repository fails; the node's log has the reason".to_owned())
-            }
-            Self::Node(_) => None,
+impl From<AccessError> for SaveError {
+    fn from(error: AccessError) -> Self {
+        match error {
+            AccessError::WrongLocation { .. } => Self::WrongLocation(error.to_string()),
+            AccessError::AwaitsAdoption => Self::NoBase,
+            AccessError::Repository(error) => Self::Repository(error),
+            AccessError::Node(error) => Self::Node(error),
         }
     }
 }
@@ -124,6 +123,8 @@ impl SaveError {
 /// The state that one round leaves to the next.
 struct Saver<'a> {
     host: &'a DomainHost,
+    /// `None` without `[backup]`.
+    access: Option<RepositoryAccess<'a>>,
     /// An open bucket, which keeps its connections.
     bucket: Option<Repository>,
     base: Option<Base>,
@@ -150,12 +151,15 @@ struct Batch {
 
 impl<'a> Saver<'a> {
     fn new(host: &'a DomainHost) -> Self {
-        Self { host, bucket: None, base: None, after: None, has_logged_failure: false }
+        let schedule = host.node.config.backup.as_ref();
+        let access = schedule.map(|schedule| RepositoryAccess::new(&host.hosted, &schedule.to));
+        Self { host, access, bucket: None, base: None, after: None, has_logged_failure: false }
     }
 
     /// Runs a round. A silent store fails only after a long timeout, so the finding comes earlier.
     async fn run_watched_round(&mut self) -> Result<NextRound, SaveError> {
         let host = self.host;
+        let location = self.location();
         let mut round = Box::pin(async move {
             loop {
                 if let Some(next) = self.try_round().await? {
@@ -166,14 +170,15 @@ impl<'a> Saver<'a> {
         if let Ok(ended) = timeout(DELAY_MAX, &mut round).await {
             return ended;
         }
-        let cause = "the backup repository or the quorum is slow, or does not answer";
+        let cause =
+            format!("the backup repository {location} or the quorum is slow, or does not answer");
         host.node.findings.raise(FindingKind::JournalFailing, "", cause);
         round.await
     }
 
     /// Returns `None` if the base has changed, and the round must begin again.
     async fn try_round(&mut self) -> Result<Option<NextRound>, SaveError> {
-        let DomainHost { node, hosted } = self.host;
+        let hosted = &self.host.hosted;
         let after = self.after.take();
         let Some(batch) = Batch::read(hosted, after.as_ref())? else {
             self.bucket = None;
@@ -181,7 +186,7 @@ impl<'a> Saver<'a> {
             hosted.journal.set_wants_backup(false);
             return Ok(Some(NextRound::After(IDLE_INTERVAL)));
         };
-        let location = &node.config.backup.as_ref().ok_or(SaveError::NoRepository)?.to;
+        let access = self.access.as_mut().ok_or(SaveError::NoRepository)?;
         let base = self.base.take().filter(|base| {
             batch.terms.accepts(&base.manifest) && base.found_at.elapsed() < BASE_AGE_MAX
         });
@@ -190,14 +195,16 @@ impl<'a> Saver<'a> {
             hosted.journal.set_wants_backup(!batch.is_base_recorded);
             return Ok(Some(after.map_or(NextRound::AtMarker, |_| NextRound::AtOnce)));
         }
-        let repository = self.bucket.take();
-        // A folder is opened for each round, because it may have been moved or mounted again.
-        let repository = repository.map_or_else(|| Repository::open_or_create(location), Ok)?;
+        let is_bucket = matches!(access.location, Location::S3 { .. });
+        let opened = access.open(self.bucket.take()).await;
+        let repository = opened.inspect_err(|_| hosted.journal.set_wants_backup(false))?;
         let saved = self.save(&repository, base, batch).await;
-        if let Err(SaveError::Repository(_)) = saved {
-            hosted.journal.set_wants_backup(false);
+        // A folder is opened for each round, because it may have been mounted again. A bucket is
+        // opened after each failure, because its CA bundle may have changed.
+        match saved {
+            Err(SaveError::Repository(_)) => hosted.journal.set_wants_backup(false),
+            _ => self.bucket = is_bucket.then_some(repository),
         }
-        self.bucket = matches!(location, Location::S3 { .. }).then_some(repository);
         saved
     }
 
@@ -249,6 +256,24 @@ impl<'a> Saver<'a> {
             wait_applied(&self.host.hosted, log_index, Instant::now() + COMMIT_TIMEOUT).await?;
         }
         Ok(())
+    }
+
+    /// The detail of the finding. A store may quote the signed request in its error, so only the
+    /// log has that reason.
+    fn describe(&self, error: &SaveError, has_late_keys: bool) -> Option<String> {
+        match error {
+            SaveError::NoRepository | SaveError::WrongLocation(_) => Some(error.to_string()),
+            SaveError::NoBase => has_late_keys.then(|| error.to_string()),
+            SaveError::Repository(_) => Some(format!(
+                "the backup repository {} fails; the node's log has the reason",
+                self.location()
+            )),
+            SaveError::Node(_) => None,
+        }
+    }
+
+    fn location(&self) -> String {
+        self.access.as_ref().map(|access| access.location.to_string()).unwrap_or_default()
     }
 
     /// Logs only the first of consecutive failures.
