@@ -76,6 +76,9 @@ define_features! {
     StoredKeys: 13, "a stored key";
     /// After a downgrade, an older version could not authenticate the node's own Raft log.
     Blake3Log: 14, "BLAKE3 for the Raft log";
+    /// Only a new domain key brings a key for audit entries. An older node would add one for each
+    /// audit segment, also for all past ones.
+    LastingEntryKeys: 15, "an entry key that outlasts its segment";
 }
 
 impl Feature {

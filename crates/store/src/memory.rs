@@ -148,6 +148,10 @@ impl View for MemoryStore {
         self.state.last_use(id)
     }
 
+    fn audit_key_writes(&self) -> u64 {
+        self.state.audit_key_writes()
+    }
+
     fn feature_level(&self) -> u32 {
         self.state.feature_level()
     }

@@ -89,6 +89,11 @@ impl State {
         self.records.key_writes()
     }
 
+    /// See [`View::audit_key_writes`](crate::View::audit_key_writes).
+    pub fn audit_key_writes(&self) -> u64 {
+        self.records.audit_key_writes()
+    }
+
     /// Parses a copy of `command`, and calls [`State::apply_checked`].
     pub fn apply(
         &mut self,

@@ -46,6 +46,10 @@ pub trait View {
     /// disk.
     fn feature_level(&self) -> u32;
 
+    /// Counts the writes of audit keys, so that a keyring notices a change without listing them.
+    /// The count is local, and begins again when a snapshot replaces the state.
+    fn audit_key_writes(&self) -> u64;
+
     /// The digest for a guard on the record. `None` if the record does not exist.
     fn guard(&self, id: &RecordId) -> Option<GuardDigest> {
         self.digest(id).map(|digest| digest.guard())

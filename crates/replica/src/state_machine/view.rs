@@ -72,6 +72,10 @@ impl View for AppliedView<'_> {
         self.content.state.last_use(id)
     }
 
+    fn audit_key_writes(&self) -> u64 {
+        self.content.state.audit_key_writes()
+    }
+
     fn feature_level(&self) -> u32 {
         self.content.state.feature_level()
     }

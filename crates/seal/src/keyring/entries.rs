@@ -83,6 +83,11 @@ impl Keyring {
         Ok(DecryptedEntry { salt, encoded, entry })
     }
 
+    /// The number of the audit key that encrypts new entries.
+    pub fn newest_audit_key_number(&self) -> u64 {
+        self.newest_audit_key().0.into()
+    }
+
     fn newest_audit_key(&self) -> (u32, &Key) {
         let newest = self.secrets.audit.last_key_value();
         newest.map(|(number, key)| (*number, key)).expect("a keyring has at least one audit key")

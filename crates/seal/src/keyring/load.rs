@@ -6,8 +6,8 @@
 //! 2. Unwrap the *domain keys*, which encrypt the records, and the identity key.
 //! 3. Decrypt the records of the index key, the audit keys and the audit signing key.
 //!
-//! The keyring remembers the digests of its *source records*, so `reload_if_changed` detects
-//! changes cheaply.
+//! The keyring remembers the digests of its *source records* and a count of the writes of audit
+//! keys, so `reload_if_changed` detects changes in constant time.
 
 use std::collections::BTreeMap;
 
@@ -29,11 +29,6 @@ use crate::operator::OperatorKeyRecord;
 use crate::shares::epoch::ShareEpochError;
 use crate::shares::epochs::ShareEpochs;
 
-/// The number of record ids per listing.
-const PAGE_LEN: usize = 256;
-
-/// The kinds of a keyring's source records that grow in number.
-const NUMBERED_KINDS: [Kind; 1] = [Kind::AuditKey];
 /// The kinds of a keyring's source records that exist once.
 const SINGLETON_KINDS: [Kind; 5] =
     [Kind::Domain, Kind::DomainKeys, Kind::OperatorKey, Kind::IndexKey, Kind::AuditSigningKey];
@@ -67,7 +62,12 @@ impl Keyring {
     /// # Errors
     /// See [`Keyring::open`].
     pub fn reload_if_changed(&self, view: &dyn View) -> Result<Option<Self>, KeyringError> {
-        if digests(view) == self.source_digests {
+        // After a snapshot, the count can be the same by chance, so look for the next key too.
+        let next = RecordId::numbered(Kind::AuditKey, self.newest_audit_key_number() + 1);
+        if digests(view) == self.source_digests
+            && view.audit_key_writes() == self.audit_key_writes
+            && view.digest(&next).is_none()
+        {
             return Ok(None);
         }
         let keys = domain_keys_record(view)?;
@@ -114,7 +114,10 @@ impl Keyring {
             audit_signing: reader.secret(&RecordId::singleton(Kind::AuditSigningKey))?.key,
         };
         let source_digests = digests(view);
-        Ok(Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, source_digests))
+        let mut keyring =
+            Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, source_digests);
+        keyring.audit_key_writes = view.audit_key_writes();
+        Ok(keyring)
     }
 
     /// The only constructor of a keyring. `current` must be among `domain_keys`.
@@ -141,6 +144,7 @@ impl Keyring {
             salt_hmac,
             names: NameCache::default(),
             source_digests,
+            audit_key_writes: 0,
         }
     }
 
@@ -290,20 +294,7 @@ fn read_public_record(view: &dyn View, kind: Kind) -> Result<std::sync::Arc<[u8]
 
 fn digests(view: &dyn View) -> BTreeMap<RecordId, BlobDigest> {
     let single = SINGLETON_KINDS.into_iter().map(RecordId::singleton);
-    let numbered = NUMBERED_KINDS.into_iter().flat_map(|kind| list_all(view, kind));
-    single.chain(numbered).filter_map(|id| Some((id, view.digest(&id)?))).collect()
-}
-
-fn list_all(view: &dyn View, kind: Kind) -> Vec<RecordId> {
-    let mut all = Vec::new();
-    loop {
-        let page = view.list(kind, all.last(), PAGE_LEN);
-        let last = page.len() < PAGE_LEN;
-        all.extend(page);
-        if last {
-            return all;
-        }
-    }
+    single.filter_map(|id| Some((id, view.digest(&id)?))).collect()
 }
 
 /// A keyring cannot be loaded.

@@ -81,6 +81,8 @@ pub struct Keyring {
     names: NameCache,
     /// The digests of the source records, to detect changes.
     source_digests: BTreeMap<RecordId, BlobDigest>,
+    /// The view's count at the time of loading. An old domain has too many audit keys to compare.
+    audit_key_writes: u64,
 }
 
 /// The keys that are stored encrypted in records.

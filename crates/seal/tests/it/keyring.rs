@@ -1,5 +1,8 @@
 //! The keyring: loading, encryption of records and audit entries, and derived ids.
 
+use std::cell::Cell;
+use std::sync::Arc;
+
 use conclave_audit::VerifierKey;
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::secret::Key;
@@ -9,7 +12,10 @@ use conclave_seal::keyring::{
     EntryError, IDEMPOTENCY_RECORD_LEN_MAX, IdempotencyRecordError, KeyringError, RecordError,
 };
 use conclave_seal::{Keyring, init_domain};
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{
+    BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, MemoryStore, ReadError, RecordId,
+    View, Write,
+};
 use prost::Message;
 
 use crate::fixture::{ACCOUNT, TestDomain, entropy, input};
@@ -130,4 +136,79 @@ fn an_audit_entry_opens_under_its_own_key_and_fits_its_commitment() {
     encrypted.key = 1;
     encrypted.ciphertext[30] ^= 1;
     assert_eq!(keyring.decrypt_entry(&encrypted).unwrap_err(), EntryError::NotAuthentic { key: 1 });
+}
+
+/// A view that counts its lookups and allows no listing, with a fixed count of audit key writes.
+struct CountingView<'a> {
+    store: &'a MemoryStore,
+    audit_key_writes: u64,
+    lookups: Cell<usize>,
+}
+
+impl View for CountingView<'_> {
+    fn digest(&self, id: &RecordId) -> Option<BlobDigest> {
+        self.lookups.set(self.lookups.get() + 1);
+        self.store.digest(id)
+    }
+    fn blob(&self, id: &RecordId) -> Result<Option<Arc<[u8]>>, ReadError> {
+        self.lookups.set(self.lookups.get() + 1);
+        self.store.blob(id)
+    }
+    fn audit_key_writes(&self) -> u64 {
+        self.audit_key_writes
+    }
+    fn list(&self, _: Kind, _: Option<&RecordId>, _: usize) -> Vec<RecordId> {
+        unreachable!()
+    }
+    fn children(&self, _: &ChildSet, _: Option<&RecordId>, _: usize) -> Vec<RecordId> {
+        unreachable!()
+    }
+    fn parent(&self, _: &RecordId) -> Option<RecordId> {
+        unreachable!()
+    }
+    fn count(&self, _: &ChildSet) -> u32 {
+        unreachable!()
+    }
+    fn set_digest(&self, _: &ChildSet) -> Option<GuardDigest> {
+        unreachable!()
+    }
+    fn last_use(&self, _: &RecordId) -> Option<LastUse> {
+        unreachable!()
+    }
+    fn applied(&self) -> LogIndex {
+        unreachable!()
+    }
+    fn feature_level(&self) -> u32 {
+        unreachable!()
+    }
+}
+
+#[test]
+fn the_check_for_changes_costs_the_same_with_any_number_of_audit_keys() {
+    let TestDomain { mut store, init, .. } = TestDomain::new(3, 2, 3);
+    let add_key = |store: &mut MemoryStore, number| {
+        let id = RecordId::numbered(Kind::AuditKey, number);
+        let key = record::SecretKey { key: vec![7; 32], number }.encode_to_vec();
+        store.write(vec![Write::put(id, init.keyring.encrypt_record(&id, &key, &mut entropy()))]);
+    };
+    let lookups = |store: &MemoryStore| {
+        let keyring = Keyring::open(init.keyring.root(), store).unwrap();
+        let view = CountingView {
+            store,
+            audit_key_writes: store.audit_key_writes(),
+            lookups: Cell::new(0),
+        };
+        assert!(keyring.reload_if_changed(&view).unwrap().is_none());
+        view.lookups.get()
+    };
+    let with_one_key = lookups(&store);
+    (2..=1_000).for_each(|number| add_key(&mut store, number));
+    assert_eq!(lookups(&store), with_one_key);
+
+    // A snapshot brings a new key, and by chance the old count.
+    let keyring = Keyring::open(init.keyring.root(), &store).unwrap();
+    let audit_key_writes = store.audit_key_writes();
+    add_key(&mut store, 1_001);
+    let view = CountingView { store: &store, audit_key_writes, lookups: Cell::new(0) };
+    assert_eq!(keyring.reload_if_changed(&view).unwrap().unwrap().newest_audit_key_number(), 1_001);
 }

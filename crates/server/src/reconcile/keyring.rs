@@ -7,7 +7,7 @@
 //!    keys.
 //! 2. Move the leadership away if this node is an unhealthy leader.
 //! 3. If the node is *open* (unsealed), reload the *keyring*, the decrypted keys of the domain.
-//!    Also create the next *audit key* in advance. These numbered keys encrypt the audit entries.
+//!    Below feature level 15, also create an *audit key* for the next segment of audit entries.
 //! 4. Every few seconds, ask the members whether this node was removed.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use conclave_api::error::unavailable;
 use conclave_audit::action::AuditAction;
 use conclave_crypto::{Key, SystemEntropy};
+use conclave_proto::Feature;
 use conclave_proto::record::SecretKey;
 use conclave_proto::v1::SealedCause;
 use conclave_seal::membership::Placement;
@@ -68,9 +69,11 @@ pub(super) async fn reconcile_keyring(
             failure = failure.or_else(|| Some(refresh_account_table(&hosted).err()?.message));
             // A separate task: an attacker who blocks the commit must not stop the node from
             // following the records.
-            if adding_key.as_ref().is_none_or(JoinHandle::is_finished) {
+            if adding_key.as_ref().is_none_or(JoinHandle::is_finished)
+                && let Some(number) = due_audit_key(&hosted)
+            {
                 let hosted = Arc::clone(&hosted);
-                let add = async move { add_audit_key(&hosted).await };
+                let add = async move { add_audit_key(&hosted, number).await };
                 adding_key = Some(tasks.once("audit key", add));
             }
         }
@@ -178,22 +181,16 @@ fn refresh_keyring(hosted: &HostedDomain) -> Option<String> {
     Some(error.to_string())
 }
 
-/// Keeps one audit key ahead of the segment being written.
-async fn add_audit_key(hosted: &HostedDomain) {
-    let segment = hosted.replica.view().state().segment().number;
-    let newest = {
-        let view = hosted.replica.view();
-        let mut newest = 0;
-        // Audit keys are numbered from 1 without gaps.
-        while view.digest(&RecordId::numbered(Kind::AuditKey, newest + 1)).is_some() {
-            newest += 1;
-        }
-        newest
-    };
-    if newest == 0 || newest > segment {
-        return;
-    }
-    let number = newest + 1;
+/// The number of the audit key that is due. Beside older nodes, one key stays ahead of the segment
+/// being written.
+fn due_audit_key(hosted: &HostedDomain) -> Option<u64> {
+    let newest = hosted.with_keyring(|keyring| Some(keyring?.newest_audit_key_number()))?;
+    let view = hosted.replica.view();
+    let is_lasting = Feature::LastingEntryKeys.is_in(view.feature_level());
+    (!is_lasting && newest <= view.state().segment().number).then_some(newest + 1)
+}
+
+async fn add_audit_key(hosted: &HostedDomain, number: u64) {
     let id = RecordId::numbered(Kind::AuditKey, number);
     let encrypted = hosted.with_keyring(|keyring| {
         keyring.map(|keyring| {

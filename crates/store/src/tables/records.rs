@@ -24,6 +24,8 @@ pub(crate) struct Records {
     tree: MerkleTree,
     /// Not replicated; see [`State::key_writes`](crate::State::key_writes).
     key_writes: u64,
+    /// Not replicated either.
+    audit_key_writes: u64,
 }
 
 impl Default for Records {
@@ -34,6 +36,7 @@ impl Default for Records {
             uses: LastUses::default(),
             tree: MerkleTree::new("conclave/store/bucket/v1", "conclave/store/state/v1"),
             key_writes: 0,
+            audit_key_writes: 0,
         }
     }
 }
@@ -92,7 +95,12 @@ impl Records {
         self.key_writes
     }
 
+    pub(crate) fn audit_key_writes(&self) -> u64 {
+        self.audit_key_writes
+    }
+
     fn count_write(&mut self, id: &RecordId) {
+        self.audit_key_writes += u64::from(id.kind() == Kind::AuditKey);
         self.key_writes +=
             u64::from(matches!(id.kind(), Kind::Key | Kind::Alias | Kind::KeyPolicy));
     }

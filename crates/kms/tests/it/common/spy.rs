@@ -62,6 +62,9 @@ impl View for Spy<'_> {
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.store.last_use(id)
     }
+    fn audit_key_writes(&self) -> u64 {
+        self.store.audit_key_writes()
+    }
     fn feature_level(&self) -> u32 {
         self.store.feature_level()
     }
