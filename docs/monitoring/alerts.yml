@@ -244,6 +244,29 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavelinkcertificateexpiring"
           summary: "The certificate for the link from {{ $labels.job }} to {{ $labels.link }} expires soon"
           description: "Get a new certificate from the other domain's CA, and replace the files in links/NAME/ on every node."
+      - alert: ConclaveDiskFull
+        expr: max by (job, instance) (conclave_findings{kind=~"disk-reserve-released|disk-full"}) > 0
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavediskfull"
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: "Enlarge the disk, or archive the audit log. The cluster refuses ordinary requests once no majority of the voters has space."
+      - alert: ConclaveDiskFilling
+        expr: conclave_findings{kind="disk-filling"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavediskfilling"
+          summary: "The audit log will fill the disk of {{ $labels.instance }} within 14 days"
+          description: "Enlarge the disk, or archive the audit log. `conclave doctor` shows the days that are left."
+      - alert: ConclaveDiskReserveMissing
+        expr: conclave_findings{kind="disk-reserve-missing"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavediskreservemissing"
+          summary: "{{ $labels.instance }} has no disk reserve"
+          description: "Free some space now. Without a reserve, only a larger disk helps once this one is full."
       - alert: ConclaveDiskNearlyFull
         expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1 or on (job, instance) conclave_findings{kind="cache-disk-nearly-full"} > 0
         for: 5m

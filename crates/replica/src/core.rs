@@ -16,9 +16,9 @@ use tokio::sync::{Mutex, RwLock, watch};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
-use crate::disk::DiskMac;
+use crate::disk::{DiskMac, Reserve};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{Backlog, DiskSpace, LogEnd, LogTail, MacWriter};
+use crate::log::{Backlog, DiskSpace, LogEnd, LogSpace, LogTail, MacWriter};
 use crate::network::{DomainIdentity, Peers};
 use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
@@ -39,6 +39,10 @@ pub(crate) struct Core {
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whether the Raft log has space to grow.
     pub(crate) disk_space: watch::Receiver<DiskSpace>,
+    pub(crate) log_space: LogSpace,
+    pub(crate) reserve: Reserve,
+    /// The last measured growth of the audit log.
+    pub(crate) audit_bytes_per_day: parking_lot::Mutex<Option<u64>>,
     pub(crate) log_backlog: Arc<Backlog>,
     /// Appends a MAC to the Raft log on request.
     pub(crate) mac_writer: MacWriter,
@@ -117,6 +121,21 @@ impl Core {
         }
     }
 
+    /// The voters that live on their reserve of disk space. Empty while a majority has space.
+    pub(crate) fn full_voters(&self) -> Vec<RaftId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let space = &self.peers.voter_space;
+        if !metrics.state.is_leader() {
+            return space.verdict();
+        }
+        let own_report = |id| (id == self.own_id()).then(|| self.reserve.is_released());
+        let full = space.judge(metrics.membership_config.voter_ids(), own_report, Instant::now());
+        // After a loss of the leadership, it stands until the next leader reports.
+        space.record_verdict(&full);
+        full
+    }
+
     /// Whether Raft has stopped, or is stopping after a failure.
     pub(crate) fn is_stopped(&self) -> bool {
         self.readiness.stop_reason().is_some()
@@ -146,6 +165,7 @@ impl Core {
 pub(crate) fn stop_replica(core: &Arc<Core>, reason: String) {
     tracing::error!(reason, "this node has stopped replicating and serving");
     core.readiness.set_stop_reason(reason);
+    core.log_space.stop_waiting();
     let core = core.clone();
     tokio::spawn(async move {
         if let Err(error) = core.raft.shutdown().await {

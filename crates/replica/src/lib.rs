@@ -20,6 +20,7 @@
 //! | `network` | outgoing calls to other members |
 //! | `core` | the state shared by all following modules |
 //! | `tasks` | starts background tasks, and stops the replica if a task fails |
+//! | `space` | releases and recreates the reserve of disk space |
 //! | `leader` | writes, membership changes and periodic tasks on the leader |
 //! | `election` | starts elections |
 //! | `proposer` | batches this node's txns and sends them to the leader |
@@ -89,6 +90,7 @@ mod replica;
 mod rollback;
 mod service;
 mod snapshot;
+mod space;
 mod startup_check;
 mod state_machine;
 mod tasks;
@@ -101,7 +103,7 @@ pub use config::{
     ReplicaConfig, SNAPSHOT_EVERY,
 };
 pub use counters::{Counter, Counters};
-pub use disk::FileError;
+pub use disk::{FileError, ReserveState, ReserveStatus};
 pub use fence::{Challenge, FENCE_TIMEOUT, FenceStatus};
 pub use histogram::Histogram;
 pub use history::{HistoryCopy, HistorySurvey};

@@ -26,6 +26,7 @@
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
 //! | `execute`, `status` | committing requests and system events; the cluster status |
+//! | `disk_space` | what continues on full disks, and the findings about them |
 //! | `node` | the state of the process |
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
@@ -42,6 +43,7 @@ mod certificates;
 mod config;
 mod config_check;
 mod data_dir;
+mod disk_space;
 mod drill;
 mod execute;
 mod findings;

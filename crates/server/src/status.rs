@@ -10,8 +10,8 @@ use conclave_proto::peer::{FollowerProgress, NodeStatusRequest, NodeStatusRespon
 use conclave_proto::record::{Account, Backups, Member};
 use conclave_proto::v1::{NodeActivity, NodeEvent, NodeEventKind, NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
-use conclave_replica::Readiness;
 use conclave_replica::log::DiskSpace;
+use conclave_replica::{Readiness, ReserveState};
 use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_store::public;
@@ -39,6 +39,7 @@ const BACKUP_EVENTS_MAX: usize = 8;
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
     // Operators look here before a removal, so a new node must not seem complete for a moment.
     hosted.report_history(&node.findings);
+    hosted.report_disk(&node.findings);
     hosted.report_hold(&node.findings);
     let replica = hosted.replica.status();
     let has_quorum = hosted.replica.has_quorum();
@@ -71,6 +72,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         clock_ms: hosted.replica.own_clock_ms(),
         disk_free_bytes,
         disk_size_bytes,
+        disk_days_left: hosted.replica.disk_days_left(),
         raft_id: hosted.raft_id().0,
         state: state.as_str().to_owned(),
         seal: seal.as_str().to_owned(),
@@ -101,6 +103,11 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
                 RESTORING_KEYS.to_owned()
             }
             Readiness::Ready if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
+            Readiness::Ready
+                if hosted.is_open() && hosted.replica.reserve().state == ReserveState::Released =>
+            {
+                "lives on its disk reserve: see docs/guides/full-disks.md".to_owned()
+            }
             Readiness::Ready if hosted.is_open() && has_lower_threshold => {
                 LOWER_THRESHOLD.to_owned()
             }
@@ -431,6 +438,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         clock_ms: report.clock_ms,
         disk_free_bytes: report.disk_free_bytes,
         disk_size_bytes: report.disk_size_bytes,
+        disk_days_left: report.disk_days_left,
         drained: report.drained,
         certificate_not_after: report.certificate_not_after,
         ca_not_after: report.ca_not_after,

@@ -122,9 +122,12 @@ impl Fault {
             Self::FrozenDisk => {
                 each(cluster, one, |node| node.disk.freeze().map(|()| "disk frozen".to_owned()))
             }
-            Self::FullDisk => {
-                each(cluster, one, |node| node.disk.fill().map(|()| "ENOSPC".to_owned()))
-            }
+            Self::FullDisk => each(cluster, one, |node| {
+                // A running node releases its reserve meanwhile, and would see no failed write.
+                node.disk.fill()?;
+                std::thread::sleep(Duration::from_millis(500));
+                node.disk.fill().map(|()| "ENOSPC".to_owned())
+            }),
             Self::FailingDisk => each(cluster, one, fail_disk),
             Self::BitRot => each(cluster, one, |node| flip_bits(node, &mut rng.fork())),
             Self::OldImage => restore_old_image(cluster, order[0]),

@@ -117,7 +117,7 @@ pub(super) fn has_standby(status: &StatusResponse) -> bool {
 /// The cause that decides the next step.
 pub fn cause_of(node: &NodeStatus) -> SealedCause {
     match node.why_sealed() {
-        _ if node.findings.iter().any(|it| it.kind() == FindingKind::Fenced) => SealedCause::Fenced,
+        _ if reports(node, FindingKind::Fenced) => SealedCause::Fenced,
         // A `recover finish` that was cut off leaves the node open.
         _ if node.is_open() && node.has_role(MemberRole::Recovered) => SealedCause::RecoveryPending,
         // `operator recover` has given the node its root key, in spite of the seal.
@@ -128,10 +128,19 @@ pub fn cause_of(node: &NodeStatus) -> SealedCause {
     }
 }
 
+pub(super) fn reports(node: &NodeStatus, kind: FindingKind) -> bool {
+    node.findings.iter().any(|finding| finding.kind() == kind)
+}
+
 /// A sentence that the names of the nodes complete.
 fn remedy_for_quorum(node: &NodeStatus) -> String {
     let remedy = match (cause_of(node), node.node_state()) {
         (SealedCause::NeedsOperatorShares, _) => "Unseal these nodes",
+        (SealedCause::Unspecified | SealedCause::Opening, _)
+            if reports(node, FindingKind::DiskFull) =>
+        {
+            "Free space on the full disks of these nodes (see docs/guides/full-disks.md)"
+        }
         (SealedCause::Unwrapping | SealedCause::NeedsNodeShares | SealedCause::Opening, _) => {
             "These nodes open by themselves"
         }

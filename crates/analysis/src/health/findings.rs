@@ -16,6 +16,9 @@ const ISSUER_FETCH_ADVICE: &str = "check that all nodes reach this URL, that it 
     that the approved CA has signed its server's certificate. A new URL or CA needs k operators and \
     `conclave issuer set-keys`";
 
+const FULL_DISK_ADVICE: &str =
+    "enlarge the disk, or export and archive the audit log; see docs/guides/full-disks.md";
+
 /// The findings of all nodes that belong to `check`.
 pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -176,6 +179,27 @@ fn meaning(kind: FindingKind) -> Meaning {
             "disks",
             "has little space for its cache_dir",
             "enlarge the disk, or free space outside cache_dir. A full disk stops the node",
+        ),
+        FindingKind::DiskFilling => warning(
+            "disks",
+            "will soon have a full disk",
+            "enlarge the disk, or archive the audit log; see docs/guides/audit.md",
+        ),
+        FindingKind::DiskReserveMissing => warning(
+            "disks",
+            "has no disk reserve",
+            "free some space now. Without a reserve, only a larger disk helps once this one is full",
+        ),
+        FindingKind::DiskReserveReleased => {
+            failure("disks", "lives on its disk reserve", FULL_DISK_ADVICE)
+        }
+        FindingKind::ServiceRestricted => {
+            failure("disks", "refuses ordinary requests", FULL_DISK_ADVICE)
+        }
+        FindingKind::DiskFull => failure(
+            "disks",
+            "has no space for its Raft log",
+            "enlarge the disk, or free space outside the data directory; see docs/guides/full-disks.md",
         ),
         FindingKind::Fenced => failure("nodes", "is fenced", FENCE_ADVICE),
         FindingKind::ClientsHeld => failure(

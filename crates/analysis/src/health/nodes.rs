@@ -1,9 +1,9 @@
 //! The check of each node's state: down, sealed, cut off, lagging or drained.
 
-use conclave_proto::v1::{NodeStatus, StatusResponse};
+use conclave_proto::v1::{FindingKind, NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 
-use super::advice::{advise_sealed, find_outdated_reporter, has_standby};
+use super::advice::{advise_sealed, find_outdated_reporter, has_standby, reports};
 use super::code::Code;
 use super::problem::Problem;
 use super::status::{fence, has_quorum};
@@ -47,7 +47,10 @@ pub(super) fn check_nodes(status: &StatusResponse, problems: &mut Vec<Problem>) 
     for node in unfenced().filter(|node| node.is_open()) {
         let NodeStatus { id, detail, .. } = node;
         let lag = applied_max.unwrap_or(0).saturating_sub(node.applied_index);
-        if !node.has_quorum && has_quorum(status) {
+        // These findings are problems of their own, with the right remedy.
+        let is_full = reports(node, FindingKind::DiskFull);
+        let is_explained = is_full || reports(node, FindingKind::DiskReserveReleased);
+        if !node.has_quorum && has_quorum(status) && !is_full {
             let message = format!("{id} is open, but cannot commit ({detail})");
             let next = "check the node's peer connections in both directions, and read its log";
             problems.push(Problem::failure(Code::NodeCutOff, id, message, next));
@@ -60,7 +63,7 @@ pub(super) fn check_nodes(status: &StatusResponse, problems: &mut Vec<Problem>) 
             let message = format!("{id} lacks the writes of the last {ms} ms");
             let next = "check the node's disk and network. A promotion would lose these writes";
             problems.push(Problem::warning(Code::StandbyLagging, id, message, next));
-        } else if node.has_quorum && !detail.is_empty() {
+        } else if node.has_quorum && !detail.is_empty() && !is_explained {
             let message = format!("{id} reports: {detail}");
             problems.push(Problem::warning(Code::NodeNotice, id, message, "read the node's log"));
         }

@@ -117,6 +117,7 @@ pub fn node_json(node: &NodeStatus) -> Value {
         "clock_ms": node.clock_ms,
         "disk_free_bytes": node.disk_free_bytes,
         "disk_size_bytes": node.disk_size_bytes,
+        "disk_days_left": node.disk_days_left,
         "drained": node.drained,
         "has_quorum": node.has_quorum,
         "lag_ms": node.lag_ms,

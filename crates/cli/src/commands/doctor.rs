@@ -15,6 +15,7 @@ use conclave_analysis::health::{
 use conclave_input::{Limit, read_text};
 use conclave_inspect::health::{check_history, check_policies};
 use conclave_proto::Exception;
+use conclave_proto::v1::FindingKind;
 use serde_json::json;
 
 use crate::{app::App, commands::status, error::CliError, files, output::printable, time::now_ms};
@@ -78,7 +79,13 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         report.checks.push(("history", history.into_iter().collect()));
     }
     // After the comparison, because a change of the nodes changes no policy.
-    if report.is_serving() {
+    let mut findings = seen.status.nodes.iter().flat_map(|node| &node.findings);
+    if findings.any(|finding| finding.kind() == FindingKind::ServiceRestricted) {
+        report.checks.push(("policies", Vec::new()));
+        report
+            .not_checked
+            .insert("policies", "all policies, because the disks are full".to_owned());
+    } else if report.is_serving() {
         let reader = app.client_without_request_id()?;
         let (problems, gap) = app.wait("reading the policies", check_policies(&reader)).await;
         report.checks.push(("policies", problems));
@@ -100,11 +107,14 @@ fn finish(
     let readiness = seen.and_then(|seen| seen.status.restart_readiness.as_ref());
     let current = seen.filter(|seen| find_outdated_reporter(&seen.status).is_none());
     let account = seen.map(|seen| CallerAccount::of(&seen.status)).unwrap_or_default();
+    let nodes = seen.iter().flat_map(|seen| &seen.status.nodes);
+    let first_full = nodes.filter_map(|node| Some((node.disk_days_left?, &node.id))).min();
     let mut json = json!({
         "ok": is_ok,
         "problems": problems,
         "changes": report.changes,
         "not_checked": report.not_checked,
+        "disk_days_left": first_full.map(|(days, _)| days),
         "restart_readiness": readiness.map(restart_readiness::to_json),
     });
     account.add_to(&mut json);
@@ -114,6 +124,9 @@ fn finish(
         writeln!(out)?;
         for change in &report.changes {
             writeln!(out, "changed  {}", printable(change))?;
+        }
+        if let Some((days, node)) = first_full {
+            writeln!(out, "disks: {}", describe_forecast(days, &printable(node)))?;
         }
         if let Some((readiness, seen)) = readiness.zip(current) {
             let summary = restart_readiness::summary(readiness, &seen.status.nodes);
@@ -129,6 +142,15 @@ fn finish(
         false => Err(CliError::NotDone(
             "the cluster has problems; follow the next steps in the report".to_owned(),
         )),
+    }
+}
+
+/// `days` is rounded down.
+fn describe_forecast(days: u32, node: &str) -> String {
+    match days {
+        0 => format!("full within a day, first on {node}"),
+        1..3_650 => format!("full within {} days at the recent rate, first on {node}", days + 1),
+        _ => "enough for ten years at the recent rate".to_owned(),
     }
 }
 

@@ -181,6 +181,11 @@ impl AuditLog {
         self.segments.iter().map(|segment| (segment.number, segment.first..segment.end)).collect()
     }
 
+    /// The first index and the bytes of each segment, oldest first.
+    pub(crate) fn segment_sizes(&self) -> Vec<(u64, u64)> {
+        self.segments.iter().map(|segment| (segment.first, segment.bytes)).collect()
+    }
+
     /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`]. Computes the
     /// Merkle tree, so that the caller can check a received snapshot against [`AuditLog::head`].
     pub(crate) fn append(&mut self, number: u64, entry: &ChainEntry) -> Result<(), AuditLogError> {
@@ -271,6 +276,20 @@ impl AuditLog {
         Ok(())
     }
 
+    /// Repeats a write that has left entries in memory. Returns whether they still lack space.
+    pub(crate) fn write_buffered(&mut self) -> Result<bool, AuditLogError> {
+        if !self.pending.is_empty() {
+            self.write()?;
+        }
+        Ok(self.lacks_space())
+    }
+
+    /// Whether an open file takes no more. A file that cannot be opened may lack only a descriptor.
+    fn lacks_space(&self) -> bool {
+        let stuck = self.pending.front().zip(self.tail.as_ref());
+        stuck.is_some_and(|(next, tail)| next.number == tail.number)
+    }
+
     /// The number of buffered bytes.
     pub(crate) fn pending_bytes(&self) -> usize {
         self.pending.iter().map(|pending| pending.bytes.len()).sum()
@@ -288,7 +307,10 @@ impl AuditLog {
     pub(crate) fn unsynced(&mut self) -> Result<Option<UnsyncedFiles>, AuditLogError> {
         self.write()?;
         if !self.pending.is_empty() {
-            return Err(io::Error::from(ErrorKind::StorageFull)).on(&self.dir)?;
+            let kind =
+                if self.lacks_space() { ErrorKind::StorageFull } else { ErrorKind::Interrupted };
+            return Err(io::Error::new(kind, "audit entries wait for space or for a new file"))
+                .on(&self.dir)?;
         }
         let Some(tail) = &self.tail else { return Ok(None) };
         let path = segment_path(&self.dir, tail.number);

@@ -186,6 +186,7 @@ async fn watch_once(
 /// last quorum acknowledgement and the last heartbeat here. To serve, a follower needs a leader
 /// that reaches both a majority and this follower.
 fn record_report(core: &Core, report: &WatchLeaderResponse) {
+    core.peers.voter_space.record_verdict(&report.full_voters);
     let now = Instant::now();
     let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));
     let acked = age.and_then(|age| now.checked_sub(age));

@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::dir::{LogDir, SegmentFile};
 use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::segment::Header;
 use super::new_segment::{FILL_BYTES_MAX, create_segment};
-use crate::disk::is_transient;
+use crate::disk::{is_out_of_space, is_transient};
 use crate::panics::catch_panic;
 
 /// Bounds of the backoff while the disk is full.
@@ -42,6 +42,24 @@ pub enum DiskSpace {
     Low,
     /// All segments are full. Writes wait, unacknowledged, until there is space.
     Exhausted,
+}
+
+/// The log's need for disk space. The handle does not keep the log open.
+pub(crate) struct LogSpace(pub(super) Weak<SegmentAllocator>);
+
+impl LogSpace {
+    /// Whether the last attempt to create a segment has failed for lack of space.
+    pub(crate) fn is_lacking(&self) -> bool {
+        let Some(allocator) = self.0.upgrade() else { return false };
+        allocator.shared.state().disk_full_error.as_ref().is_some_and(is_out_of_space)
+    }
+
+    /// Fails the writes that wait for space. Raft cannot shut down while it waits for one.
+    pub(crate) fn stop_waiting(&self) {
+        if let Some(allocator) = self.0.upgrade() {
+            allocator.close();
+        }
+    }
 }
 
 /// A segment ready to be filled.
@@ -73,7 +91,7 @@ struct State {
     /// The segments to remove, oldest first.
     discarded: VecDeque<SegmentNumber>,
     /// The error of the last attempt, while the disk is full.
-    disk_full_error: Option<String>,
+    disk_full_error: Option<io::Error>,
     /// Whether the writer is blocked in `take`.
     is_waited_for: bool,
     /// The permanent error that has ended the creation of segments.
@@ -300,9 +318,10 @@ impl Shared {
                 state.next = number.next();
             }
             Err(error) if is_transient(&error) => {
-                if state.disk_full_error.replace(error.to_string()).is_none() {
+                if state.disk_full_error.is_none() {
                     tracing::error!(%error, "disk full or resources exhausted: cannot create the next Raft log segment; free some space, or writes will wait");
                 }
+                state.disk_full_error = Some(error);
             }
             Err(error) => {
                 tracing::error!(%error, "cannot create the next Raft log segment: check the disk, then restart this node");

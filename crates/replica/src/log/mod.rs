@@ -75,6 +75,7 @@ pub use self::format::history::LogEnd;
 pub use self::format::ids::LogOwner;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
+pub(crate) use self::allocator::LogSpace;
 pub(crate) use self::store::MacWriter;
 pub(crate) use self::tail::LogTail;
 pub(crate) use self::writer::Backlog;

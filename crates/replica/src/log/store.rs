@@ -21,7 +21,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
-use super::allocator::{DiskSpace, SegmentAllocator};
+use super::allocator::{DiskSpace, LogSpace, SegmentAllocator};
 use super::dir::{LogDir, OsDir};
 use super::error::OpenError;
 use super::format::history::LogEnd;
@@ -226,6 +226,10 @@ impl LogStore {
     /// Receives the first panic that has ended a thread of the log.
     pub(crate) fn thread_panic(&self) -> watch::Receiver<Option<String>> {
         self.inner.allocator.thread_panic()
+    }
+
+    pub(crate) fn space(&self) -> LogSpace {
+        LogSpace(Arc::downgrade(&self.inner.allocator))
     }
 
     pub(crate) fn backlog(&self) -> Arc<Backlog> {

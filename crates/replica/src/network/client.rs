@@ -102,6 +102,11 @@ impl PeerNetwork {
         if response.clock_ms != 0 {
             self.clock.record_sample(self.target, response.clock_ms, Instant::now());
         }
+        self.peers.voter_space.record_report(
+            self.target,
+            response.reserve_released,
+            Instant::now(),
+        );
         let result =
             append_result_from_proto(response, sent).map_err(|error| Unreachable::new(&error))?;
         if let Err(AppendError::HigherVote(vote)) = &result {

@@ -21,6 +21,7 @@ use tonic::{Request, Status};
 use super::round_trips::RoundTrips;
 use crate::config::ReplicaConfig;
 use crate::histogram::Histogram;
+use crate::liveness::VoterSpace;
 use crate::types::{PeerNode, RaftId};
 
 /// The largest message between nodes. An AppendEntries request has at most `APPEND_BYTES` plus one
@@ -54,6 +55,7 @@ pub(crate) struct Peers {
     silent: Mutex<HashSet<RaftId>>,
     /// The round trips of AppendEntries, by the name of the peer.
     round_trips: Mutex<BTreeMap<String, Arc<RoundTrips>>>,
+    pub(crate) voter_space: VoterSpace,
 }
 
 impl Peers {
@@ -65,6 +67,7 @@ impl Peers {
             reconnects: watch::Sender::new(()),
             silent: Mutex::default(),
             round_trips: Mutex::default(),
+            voter_space: VoterSpace::default(),
         }
     }
 

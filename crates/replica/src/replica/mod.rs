@@ -19,6 +19,7 @@ mod fence;
 mod history;
 mod measurements;
 mod membership;
+mod space;
 mod start;
 mod status;
 #[cfg(test)]
@@ -138,13 +139,16 @@ impl Replica {
     /// # Errors
     /// If a disk write fails.
     pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
-        if self.core.mac.is_pending() {
+        let is_first = self.core.mac.is_pending();
+        let has_mac = is_first && self.core.rollback.is_authentic(&key);
+        if is_first {
             let boundaries = BoundaryFile::in_dir(&self.core.config.data_dir).load(Some(&key));
             self.core.applied.audit_log().adopt_boundaries(boundaries);
         }
         self.core.mac.set(key);
         self.core.snapshots.update_mac()?;
-        self.core.rollback.save_unconditionally()
+        // A node must open on a full disk, so a file that has its MAC is not rewritten.
+        if has_mac { Ok(()) } else { self.core.rollback.save_unconditionally() }
     }
 
     /// Waits until the log has a durable MAC under the current disk key. The caller must wait
@@ -362,6 +366,7 @@ impl Replica {
         async move {
         self.core.is_shutting_down.store(true, Ordering::Relaxed);
         self.core.applied.stop_proposer();
+        self.core.log_space.stop_waiting();
         if let Err(error) = self.core.raft.try_shutdown().await {
             tracing::error!(%error, "Raft did not stop cleanly");
         }

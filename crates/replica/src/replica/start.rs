@@ -18,7 +18,7 @@ use crate::clock::ClusterClock;
 use crate::config::{ConfigError, ReplicaConfig};
 use crate::core::Core;
 use crate::counters::Counters;
-use crate::disk::{DiskMac, FileError, OnFile, REMEDY, create_dir};
+use crate::disk::{DiskMac, FileError, OnFile, REMEDY, Reserve, create_dir};
 use crate::election::{run_election_timer, watch_leaders};
 use crate::history::{fetch_history, keep_history_verified};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
@@ -30,6 +30,7 @@ use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
 use crate::rollback::{DiskPosition, RollbackDetector};
 use crate::snapshot::{SnapshotError, SnapshotStore};
+use crate::space::{adjust_reserve, keep_reserve};
 use crate::startup_check::run_startup_checks;
 use crate::state_machine::{AppliedState, ApplyError, ProposerEvent, RestoredState};
 use crate::tasks::{spawn_job, spawn_loop, stop_for_bug};
@@ -65,7 +66,7 @@ impl Replica {
             let mac = mac.clone();
             tokio::task::spawn_blocking(move || open(&config, &mac, events, clock, counters))
         };
-        let (applied, snapshots, mut log) =
+        let (applied, snapshots, mut log, reserve) =
             opening.await.map_err(|error| StartError::Raft(error.to_string()))??;
         let snapshot_end = applied.read(|content| content.last_applied);
         log.check_snapshot(snapshot_end).await.on(&config.data_dir)?;
@@ -107,6 +108,7 @@ impl Replica {
         let log_end = log.log_end();
         let (disk_space, mac_writer) = (log.disk_space(), log.mac_writer());
         let log_backlog = log.backlog();
+        let log_space = log.space();
         let log_panic = log.thread_panic();
         let (log_tail, log_reader) = (log.tail(), log.clone());
         let raft = openraft::Raft::new(config.raft_id, raft_config, network, log, machine).await;
@@ -123,6 +125,9 @@ impl Replica {
             applied,
             snapshots,
             disk_space,
+            log_space,
+            reserve,
+            audit_bytes_per_day: parking_lot::Mutex::default(),
             log_backlog,
             mac_writer,
             mac,
@@ -145,6 +150,8 @@ impl Replica {
             fetch_failure: parking_lot::Mutex::default(),
             saved_boundaries: parking_lot::Mutex::default(),
         });
+        // Not earlier: until the end of the replay, the newest audit entries seem to be free space.
+        adjust_reserve(&core).await;
         spawn_job(&core, "the watch of the log", stop_after_panic(core.clone(), log_panic));
         let (proposer, tasks) = Self::spawn_tasks(&core, event_receiver, position, last_log_index);
         let tasks = Arc::new(parking_lot::Mutex::new(Some(tasks)));
@@ -163,6 +170,7 @@ impl Replica {
         let (proposer, proposing) = Proposer::start(core.clone(), event_receiver, nonce);
         let raft_tasks = vec![
             proposing,
+            spawn_loop(core, "the watch of the disk", keep_reserve(core.clone())),
             spawn_loop(core, "the periodic task", run_periodic_tasks(core.clone())),
             spawn_loop(core, "the heartbeat task", send_heartbeats(core.clone())),
             spawn_loop(core, "the election timer", run_election_timer(core.clone())),
@@ -185,7 +193,7 @@ async fn stop_after_panic(core: Arc<Core>, mut panic: watch::Receiver<Option<Str
     }
 }
 
-type Opened = (Arc<AppliedState>, Arc<SnapshotStore>, LogStore);
+type Opened = (Arc<AppliedState>, Arc<SnapshotStore>, LogStore, Reserve);
 
 /// Opens the Raft log and the newest snapshot, and restores the applied state from the snapshot.
 /// Blocks the thread.
@@ -204,6 +212,7 @@ fn open(
     if (exists(&audit_dir)? || exists(&config.snapshot_dir())?) && !exists(&log_dir)? {
         return Err(StartError::Missing { what: "Raft log", dir: log_dir });
     }
+    let reserve = Reserve::open(&config.data_dir);
     let log = LogStore::open_with(&log_dir, owner, mac.clone())?;
     let (snapshots, restored) = SnapshotStore::open(config, mac.clone())?;
     let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
@@ -216,7 +225,7 @@ fn open(
         applied.audit_log().adopt_boundaries(BoundaryFile::in_dir(&config.data_dir).load(None));
     }
     applied.fill(snapshots.records()?.map(|record| record.map_err(Into::into)))?;
-    Ok((Arc::new(applied), Arc::new(snapshots), log))
+    Ok((Arc::new(applied), Arc::new(snapshots), log, reserve))
 }
 
 /// Why a replica did not start.

@@ -86,6 +86,7 @@ pub(crate) fn append_to_proto(
         result: Some(append_result_to_proto(result)),
         clock_ms: core.clock.own_ms(),
         position: Some(core.rollback.own_position()),
+        reserve_released: core.reserve.is_released(),
     }
 }
 

@@ -312,6 +312,7 @@ fn leader_report(core: &Core) -> WatchLeaderResponse {
         is_leader: metrics.state.is_leader() && core.readiness.fence().is_none(),
         term: metrics.current_term,
         quorum_age_ms: core.quorum_acked().and_then(age_ms),
+        full_voters: core.full_voters(),
     }
 }
 

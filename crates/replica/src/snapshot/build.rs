@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::RaftSnapshotBuilder;
@@ -58,7 +59,10 @@ impl SnapshotStore {
     pub(crate) fn build(&self, applied: &AppliedState) -> Result<Snapshot, SnapshotError> {
         let _exclusive = self.lock_exclusive();
         let temp_path = self.dir.join(BUILDING);
-        self.build_at(&temp_path, applied).inspect_err(|_| {
+        let built = self.build_at(&temp_path, applied);
+        let lacks_space = built.as_ref().is_err_and(SnapshotError::is_out_of_space);
+        self.lacks_space.store(lacks_space, Ordering::Relaxed);
+        built.inspect_err(|_| {
             // Free the space for other writers. The next attempt starts from the beginning.
             let _ = std::fs::remove_file(&temp_path);
         })

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::file::SnapshotFileError;
 use crate::audit_log::AuditLogError;
 use crate::codec::CodecError;
-use crate::disk::{FileError, REMEDY, is_transient};
+use crate::disk::{FileError, REMEDY, is_out_of_space, is_transient};
 
 /// Why a snapshot could not be written, read or installed.
 #[derive(Debug, thiserror::Error)]
@@ -48,11 +48,19 @@ pub enum SnapshotError {
 impl SnapshotError {
     /// Whether another attempt may succeed, for example after a full disk.
     pub(crate) fn is_transient(&self) -> bool {
+        self.io_error().is_some_and(is_transient)
+    }
+
+    pub(super) fn is_out_of_space(&self) -> bool {
+        self.io_error().is_some_and(is_out_of_space)
+    }
+
+    fn io_error(&self) -> Option<&io::Error> {
         match self {
             Self::File(error)
             | Self::Snapshot(SnapshotFileError::File(error))
-            | Self::AuditLog(AuditLogError::File(error)) => is_transient(&error.source),
-            _ => false,
+            | Self::AuditLog(AuditLogError::File(error)) => Some(&error.source),
+            _ => None,
         }
     }
 }

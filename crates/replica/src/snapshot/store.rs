@@ -14,6 +14,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::Key;
 use conclave_store::{AuditStart, Restorer};
@@ -81,6 +82,7 @@ pub(crate) struct SnapshotStore {
     current: Mutex<Option<CheckedSnapshot>>,
     /// Held while a snapshot is built or installed.
     working: Mutex<()>,
+    pub(super) lacks_space: AtomicBool,
 }
 
 /// A snapshot file that was checked.
@@ -136,6 +138,7 @@ impl SnapshotStore {
             mac,
             current: Mutex::default(),
             working: Mutex::default(),
+            lacks_space: AtomicBool::new(false),
         };
         let mut newest: Option<(u64, PathBuf)> = None;
         for entry in fs::read_dir(&store.dir).on(&store.dir)? {
@@ -165,6 +168,7 @@ impl SnapshotStore {
             mac: Arc::new(DiskMac::disabled()),
             current: Mutex::default(),
             working: Mutex::default(),
+            lacks_space: AtomicBool::new(false),
         }
     }
 
@@ -176,6 +180,16 @@ impl SnapshotStore {
     /// The last log index in the current snapshot.
     pub(crate) fn index(&self) -> Option<u64> {
         self.current().as_ref().map(CheckedSnapshot::index)
+    }
+
+    /// The size of the current snapshot, or 0.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.current().as_ref().map_or(0, |current| current.fingerprint.bytes)
+    }
+
+    /// Whether the last attempt to build a snapshot has failed for lack of space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.lacks_space.load(Ordering::Relaxed)
     }
 
     /// Whether there is a snapshot from before `node` became a member.

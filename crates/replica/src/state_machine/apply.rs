@@ -173,6 +173,11 @@ impl AppliedState {
         self.view().audit_start().is_ok_and(|start| start.segment > on_disk)
     }
 
+    /// [`AuditLog::write_buffered`], unless the files are busy.
+    pub(crate) fn write_buffered_audit(&self) -> Result<bool, AuditLogError> {
+        self.audit_log.try_lock().map_or(Ok(false), |mut log| log.write_buffered())
+    }
+
     pub(crate) fn audit_log(&self) -> MutexGuard<'_, AuditLog> {
         // A panic under the lock is harmless: a half-appended round is beyond the range of every
         // reader, and the node stops.

@@ -18,7 +18,7 @@ use conclave_store::{BlobDigest, ReadError, RecordId, public};
 use parking_lot::{Mutex, RwLock};
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::disk::{FileError, OnFile, no_follow};
+use crate::disk::{FileError, OnFile, free_bytes, no_follow};
 
 const CACHE_BYTES: u64 = 32 << 20;
 const ENCODING: Configuration = standard();
@@ -65,16 +65,17 @@ impl BlobIndex {
             fixed: RwLock::default(),
             unreadable: Mutex::default(),
         };
-        index.reserve();
+        // On a shared disk that is full, the logs need the rest.
+        index.reserve(free_bytes(dir).map_or(RESERVED_BYTES, |free| RESERVED_BYTES.min(free / 2)));
         Ok(index)
     }
 
     /// Reserves disk space in advance. A failure is no error, because the Raft log reports a full
     /// disk.
-    fn reserve(&self) {
+    fn reserve(&self, bytes: u64) {
         let reserved = no_follow().write(true).open(&self.file).and_then(|file| {
             let end = file.metadata()?.len();
-            Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, RESERVED_BYTES)?)
+            Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, bytes)?)
         });
         if let Err(error) = reserved {
             tracing::debug!(%error, "cannot reserve disk space for the blob index");
@@ -110,7 +111,7 @@ impl BlobIndex {
         self.db.insert(key, value)?;
         if self.unreserved.fetch_add(bytes, Ordering::Relaxed) > RESERVE_EVERY {
             self.unreserved.store(0, Ordering::Relaxed);
-            self.reserve();
+            self.reserve(RESERVED_BYTES);
         }
         Ok(())
     }

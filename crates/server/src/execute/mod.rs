@@ -14,4 +14,5 @@ pub(crate) mod rate_limit;
 pub(crate) mod refresh;
 mod refused_credential;
 pub(crate) mod request;
+pub(crate) mod restriction;
 pub(crate) mod system_events;

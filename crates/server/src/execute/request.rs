@@ -1,6 +1,7 @@
 //! Executes a request, after `rpc` has throttled and parsed the request.
 //!
-//! 1. Refuse at once if the node has no quorum, or is drained or stopping.
+//! 1. Refuse at once if the node has no quorum, or is drained or stopping. Full disks stop most
+//!    requests here too (`restriction.rs`).
 //! 2. Decide from the locally applied records (`decide.rs`). The result is a reply, and a
 //!    transaction with the writes and the audit entry.
 //! 3. Commit the transaction (`commit.rs`). If a record has changed since the decision, decide
@@ -25,6 +26,7 @@ use conclave_kms::links::LinkQuestion;
 use conclave_kms::{Caller, Decision, Plan, Request, Response};
 use conclave_replica::Readiness;
 
+use crate::disk_space::actions::{Fate, fate_of};
 use crate::execute::commit::{
     COMMIT_TIMEOUT, Committed, NextStep, Sender, commit_decision, read_barrier,
 };
@@ -35,6 +37,7 @@ use crate::execute::decide::{
 use crate::execute::follow_up::follow_up;
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
 use crate::execute::refused_credential::refuse_repetition;
+use crate::execute::restriction::{check_restriction, take_ration};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::counters::RequestCounters;
@@ -83,6 +86,9 @@ async fn admit_and_commit(
 ) -> Result<ExecutedRequest, RequestError> {
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
+    check_restriction(&hosted, request.action()).inspect_err(|_| {
+        node.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
+    })?;
     let mut options = CommitOptions { voters: None, commits_refused_credential: false };
     // A costly request would take a turn of the name's owner, or a read barrier, before its decision.
     if request.is_costly() && may_refuse_credential(&hosted, caller, &request) {
@@ -232,6 +238,9 @@ async fn decide_and_commit(
             Decision::Compute(computation) => return Ok(NextStep::Compute(computation)),
             Decision::Continue => return Ok(NextStep::Continue),
         };
+        if reply.is_err() || fate_of(request.action()) == Fate::Rationed {
+            take_ration(hosted, counters, caller)?;
+        }
         proposed += 1;
         let voters = voters.filter(|_| reply.is_ok());
         // Boxed to keep the future of each request small.

@@ -1,5 +1,6 @@
 //! The metrics for latencies, queues, the disk and the clock.
 
+use conclave_input::time::DAY_MS;
 use conclave_replica::{SystemClock, WallClock};
 use prometheus_client::registry::Registry;
 
@@ -43,4 +44,8 @@ pub(super) fn register_load(registry: &mut Registry, hosted: &HostedDomain) {
     let (free, size) = hosted.dir.disk_usage().unzip();
     optional_gauge(registry, "disk_free_bytes", "Free space for the data directory", free);
     optional_gauge(registry, "disk_size_bytes", "Size of the data directory's file system", size);
+    let held = Some(replica.reserve().held_bytes);
+    optional_gauge(registry, "disk_reserve_bytes", "Space set aside for a full disk", held);
+    let left = replica.disk_days_left().map(|days| u64::from(days) * (DAY_MS / 1000));
+    optional_gauge(registry, "disk_time_left_seconds", "Until the audit log fills the disk", left);
 }

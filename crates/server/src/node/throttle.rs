@@ -25,6 +25,9 @@ const UNSEALS_PER_SECOND: u32 = 1;
 /// The limit on audited refusals of tokens, which anybody can cause at a public issuer.
 const STRANGERS_BURST: u32 = 20;
 const STRANGERS_INTERVAL: Duration = Duration::from_secs(30);
+/// The limit while the disks are full: enough for a person, and about a megabyte a day for a program.
+const RATION_BURST: u32 = 100;
+const RATION_INTERVAL: Duration = Duration::from_secs(30);
 /// The principal of the shared bucket: no principal can have this name.
 const OTHERS: &str = "(others)";
 /// A principal is active in the period of its last request, and in the next period.
@@ -124,6 +127,10 @@ impl Throttle {
 
     pub(crate) fn for_strangers() -> Self {
         Self::with_interval(STRANGERS_INTERVAL, STRANGERS_BURST)
+    }
+
+    pub(crate) fn for_full_disks() -> Self {
+        Self::with_interval(RATION_INTERVAL, RATION_BURST)
     }
 
     /// Charges a request to the principal's bucket.

@@ -36,6 +36,7 @@ use crate::backup::journal::repository_check::check_repository;
 use crate::backup::journal::restore::run_key_restore;
 use crate::backup::journal::save::run_key_journal;
 use crate::backup::schedule::run_backup_job;
+use crate::disk_space::report::watch_disk;
 use crate::hosted::HostedDomain;
 use crate::issuers::supervisor::serve_issuers;
 use crate::links::leader::serve_links;
@@ -69,6 +70,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.every("audit history", HISTORY_REPORT_INTERVAL, both(), |host| async move {
         host.hosted.report_history(&host.node.findings);
     });
+    tasks.keep_running("disk space", both(), watch_disk);
     compare_own_record(node, hosted);
     tasks.every("member record", COMPARE_INTERVAL, both(), |host| async move {
         compare_own_record(&host.node, &host.hosted);

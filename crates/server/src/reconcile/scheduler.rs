@@ -21,6 +21,7 @@ use tracing::{debug, info, warn};
 
 use crate::execute::decide::{look_up, scheduled_request};
 use crate::execute::request::commit_request;
+use crate::execute::restriction::check_restriction;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
@@ -47,7 +48,7 @@ pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
         match run_action(&node, &hosted, due, passed_ms).await {
             Ok(Some(action)) => info!(action, "scheduled action done"),
             Ok(None) => {
-                debug!(%due, "scheduled action skipped: a concurrent change or a recovery came first")
+                debug!(%due, "scheduled action skipped: a concurrent change, a recovery or full disks came first")
             }
             Err(error) => {
                 warn!(%due, reason = error.message, "scheduled action failed, trying again");
@@ -96,6 +97,9 @@ async fn run_action(
     let Some(request) = scheduled_request(hosted, &caller, due, passed_ms)? else {
         return Ok(None);
     };
+    if check_restriction(hosted, request.action()).is_err() {
+        return Ok(None);
+    }
     if request.ends_waiting_period() && is_recently_recovered(hosted, passed_ms)? {
         return Ok(None);
     }

@@ -11,6 +11,7 @@ use conclave_kms::Caller;
 use conclave_transport::QuotaGroup;
 use tracing::warn;
 
+use crate::execute::restriction::RATIONS;
 use crate::execute::system_events::{SystemEvent, record_event};
 use crate::node::Node;
 use crate::node::throttle::Throttle;
@@ -23,6 +24,7 @@ pub(crate) async fn audit_throttling((node, audited_signatures): (Arc<Node>, Arc
         (&node.throttles.requests, "requests"),
         (&node.throttles.unseal, "Unseal"),
         (&node.throttles.untrusted_tokens, "untrusted tokens"),
+        (&*RATIONS, "full disks"),
     ] {
         for (principal, count) in throttle.unaudited() {
             audit_principal(&node, throttle, limit, principal, count).await;

@@ -17,6 +17,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::execute::accounts::{find_further_account, has_further_accounts};
 use crate::execute::rate_limit::check_rate;
+use crate::execute::restriction::take_ration;
 use crate::execute::system_events::record_denial;
 use crate::node::Node;
 
@@ -59,6 +60,7 @@ pub(super) async fn check_scope(
     if let Some(action) = action {
         check_rate(node, &node.throttles.requests, quota_name)?;
         let hosted = node.require_quorum()?;
+        take_ration(&hosted, &node.request_counters, &caller)?;
         record_denial(&hosted, &caller, action.name(), &denial).await?;
     }
     Err(denial)

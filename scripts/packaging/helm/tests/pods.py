@@ -27,7 +27,7 @@ NUMBERS = itertools.count(2)
 def create_folder_in_memory(name):
     """A busy disk would delay heartbeats, and cause elections."""
     (WORK / name).mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=1g,mode=755", name, WORK / name)
+    run("mount", "-t", "tmpfs", "-o", "size=2g,mode=755", name, WORK / name)
 
 
 def create_machine():

@@ -205,7 +205,7 @@ fn positive_response(path: &str, mut message: Bytes) -> Bytes {
         peer::NodeStatusResponse { state: "open ".to_owned(), ..Default::default() }.encode_to_vec()
     } else {
         let result = Some(raft::append_entries_response::Result::Success(true));
-        raft::AppendEntriesResponse { result, clock_ms, position: None }.encode_to_vec()
+        raft::AppendEntriesResponse { result, clock_ms, ..Default::default() }.encode_to_vec()
     };
     let length = u32::try_from(response.len()).unwrap().to_be_bytes();
     [&[0], &length[..], &response].concat().into()

@@ -171,6 +171,8 @@ fn a_node_with_a_full_disk_resumes_when_space_is_free() {
         // The node first uses up the log segments that it has already: 16 MiB each.
         let others: Vec<&str> = ids.iter().copied().filter(|other| *other != id).collect();
         wait_for("the full disk to be felt", 10 * LONG, || {
+            // Take the reserve too, and the segments that the node purges.
+            disk.fill().unwrap();
             add_large_entries(&cluster, &key, &others, 200);
             load.wait_for_more();
             let detail = cluster.own_status(&id)?["detail"].as_str()?.to_owned();

@@ -99,6 +99,7 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
                 "audit of throttling",
                 "certificate inventory",
                 "check of the start files",
+                "disk space",
                 "drills",
                 "health service",
                 "joining",
