@@ -1,59 +1,19 @@
 //! A cluster with DNS names, and the system's resolver with a silent first name server.
 
+use std::fs;
 use std::net::UdpSocket;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::{env, fs, thread};
 
+use crate::harness::faults::name_server::{NameServer, Replies, named};
+use crate::harness::faults::namespaces::enter_namespaces;
 use crate::harness::faults::{self, tool};
 use crate::harness::{LONG, conclave, json, run, spare_node, wait_for};
 use crate::membership::empty_nodes::{EmptyNodes, succeeded};
 use crate::operations::monitoring::observer::{doctor, problems};
 
-const INSIDE_VARIABLE: &str = "CONCLAVE_TEST_IN_NAMESPACES";
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 const SILENT_SERVER: &str = "127.0.0.53";
 const WORKING_SERVER: &str = "127.0.0.54";
-
-/// Whether the working name server knows any name.
-static HAS_NAMES: AtomicBool = AtomicBool::new(true);
-
-/// Returns whether this process has a network and mounts of its own. If not, runs the test in such
-/// a process.
-fn enter_namespaces() -> bool {
-    if env::var_os(INSIDE_VARIABLE).is_some() {
-        tool("ip", &["link", "set", "lo", "up"]);
-        return true;
-    }
-    let mut unshare = Command::new("unshare");
-    unshare.args(["--net", "--mount"]).arg(env::current_exe().unwrap()).env(INSIDE_VARIABLE, "1");
-    let output = run(unshare.args(["--exact", thread::current().name().unwrap(), "--nocapture"]));
-    assert!(String::from_utf8_lossy(&output).contains("1 passed"));
-    false
-}
-
-/// Answers every query for an IPv4 address with 127.0.0.1, as in RFC 1035.
-fn serve_names(socket: &UdpSocket) {
-    const HEADER_LEN: usize = 12;
-    const RECORD: [u8; 16] = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1];
-    const NO_SUCH_NAME: u8 = 3;
-    let mut query = [0; 512];
-    while let Ok((_, sender)) = socket.recv_from(&mut query) {
-        let name_len = query[HEADER_LEN..].iter().position(|byte| *byte == 0).unwrap() + 1;
-        let question = &query[HEADER_LEN..][..name_len + 4];
-        let has_names = HAS_NAMES.load(Ordering::SeqCst);
-        let has_record = has_names && question[name_len..][..2] == [0, 1];
-        let code = if has_names { 0 } else { NO_SUCH_NAME };
-        let header = [0x81, 0x80 | code, 0, 1, 0, has_record.into(), 0, 0, 0, 0];
-        let record: &[u8] = if has_record { &RECORD } else { &[] };
-        socket.send_to(&[&query[..2], &header, question, record].concat(), sender).unwrap();
-    }
-}
-
-/// `address` with the DNS name of node `id` as its host.
-fn named(id: &str, address: &str) -> String {
-    address.replace("127.0.0.1", &format!("{id}.example.test"))
-}
 
 /// Restarts a node with its DNS name in its certificate and in its configuration.
 fn give_name(nodes: &mut EmptyNodes, id: &str) {
@@ -108,8 +68,7 @@ fn a_silent_name_server_only_slows_and_a_lost_name_is_reported() {
         return;
     }
     let _silent = UdpSocket::bind((SILENT_SERVER, 53)).unwrap();
-    let working = UdpSocket::bind((WORKING_SERVER, 53)).unwrap();
-    thread::spawn(move || serve_names(&working));
+    let working = NameServer::start(WORKING_SERVER);
     let mut nodes = EmptyNodes::start(&THREE);
     let resolv_conf = nodes.dir.path().join("resolv.conf");
     fs::write(&resolv_conf, format!("nameserver {SILENT_SERVER}\nnameserver {WORKING_SERVER}\n"))
@@ -149,7 +108,7 @@ fn a_silent_name_server_only_slows_and_a_lost_name_is_reported() {
 
     // The names disappear. A status opens new connections, with the kept addresses.
     fs::write(&resolv_conf, format!("nameserver {WORKING_SERVER}\n")).unwrap();
-    HAS_NAMES.store(false, Ordering::SeqCst);
+    working.set(Replies::NoSuchName);
     let list_problems = || problems(&doctor(nodes.cli_at("n1"), &[]).1);
     wait_for("the finding of a reachable member", LONG, || {
         list_problems().take("name-unresolved n2 n3.example.test")
@@ -159,7 +118,7 @@ fn a_silent_name_server_only_slows_and_a_lost_name_is_reported() {
     let warnings = json(&mut check).unwrap()["warnings"].to_string();
     assert!(warnings.contains("DNS gives no address for n1.example.test"), "{warnings}");
 
-    HAS_NAMES.store(true, Ordering::SeqCst);
+    working.set(Replies::Loopback);
     wait_for("the findings to end", LONG, || {
         list_problems().iter().all(|it| !it.starts_with("name-unresolved")).then_some(())
     });

@@ -249,6 +249,11 @@ impl Cluster {
             .create(true)
             .open(self.dir.path().join(id).join("log"))
             .unwrap();
+        self.launch_with_log(id, env, log);
+    }
+
+    /// Like [`Cluster::launch`], with `log` as standard output and standard error.
+    pub fn launch_with_log(&mut self, id: &str, env: &[(String, String)], log: std::fs::File) {
         let child = conclave_in(&self.node(id).env)
             .args(["server", "--config"])
             .arg(&self.node(id).config)
@@ -342,7 +347,8 @@ impl Cluster {
         })
     }
 
-    fn signal(&self, id: &str, signal: &str) {
+    /// Sends a signal, such as `-TERM`, without waiting for its effect.
+    pub fn signal(&self, id: &str, signal: &str) {
         let pid = self.pid(id);
         assert!(Command::new("kill").args([signal, &pid.to_string()]).status().unwrap().success());
     }

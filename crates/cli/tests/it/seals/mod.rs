@@ -2,7 +2,7 @@
 
 mod hardening;
 mod hsm;
-mod kms;
+pub mod kms;
 mod memory;
 mod operators;
 mod sealing;

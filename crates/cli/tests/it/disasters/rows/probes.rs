@@ -1,8 +1,5 @@
 //! Preparations and probes that several rows share.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use conclave_crypto::{SigningKey, SystemEntropy};
 use conclave_input::time::unix_time;
 use serde_json::{Value, json};
 
@@ -10,6 +7,7 @@ use crate::disasters::row::{Probe, probe, require};
 use crate::disasters::signed_call::Listener;
 use crate::disasters::site::{Site, attempt_at, eventually};
 use crate::harness::Cluster;
+use crate::harness::faults::issuer::IssuerKey;
 use crate::harness::files::read_tree;
 
 /// A request that every key user may send.
@@ -130,16 +128,9 @@ pub(super) fn trust_workload(site: &Site, name: &str) {
 
 /// Gives the issuer `name` a new key. Writes its key set to `NAME.jwks`, and a token to `NAME`.
 pub(super) fn write_key_and_token(site: &Site, name: &str, kid: &str) {
-    let key = SigningKey::generate(&mut SystemEntropy).unwrap();
-    let x = BASE64.encode(key.verifying_key().as_bytes());
-    let keys = json!({ "keys": [{ "kid": kid, "kty": "OKP", "crv": "Ed25519", "x": x }] });
-    site.write(&format!("{name}.jwks"), keys.to_string());
-
-    let url = format!("https://{name}.test");
-    let header = json!({ "alg": "EdDSA", "kid": kid });
-    let claims = json!({ "iss": url, "sub": "pod", "aud": ["kms"], "exp": unix_secs() + 3_600 });
-    let message = [header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
-    site.write(name, format!("{message}.{}", BASE64.encode(key.sign(message.as_bytes()))));
+    let key = IssuerKey::generate(&format!("https://{name}.test"), kid);
+    site.write(&format!("{name}.jwks"), key.key_set);
+    site.write(name, key.token);
 }
 
 /// The command that writes the file `WORKLOAD.session`.

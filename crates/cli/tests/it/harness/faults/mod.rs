@@ -6,6 +6,10 @@
 
 pub mod clock;
 pub mod disk;
+pub mod issuer;
+pub mod mount;
+pub mod name_server;
+pub mod namespaces;
 pub mod proxy;
 pub mod rot;
 mod tamper;

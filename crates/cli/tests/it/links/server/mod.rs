@@ -26,14 +26,14 @@ async fn replicate_key(client: &Client, key: &str, to: &str) -> Result<String, C
 
 impl Domain {
     /// Creates a key with a replica in `other`.
-    fn share_key_with(&self, other: &Self) -> String {
+    pub fn share_key_with(&self, other: &Self) -> String {
         let key = self.call(create_key);
         let state = self.call(async |client| replicate_key(client, &key, &other.name).await);
         assert_eq!(state.unwrap(), "Enabled");
         key
     }
 
-    fn rotate(&self, key: &str) {
+    pub fn rotate(&self, key: &str) {
         let request = v1::RotateKeyOnDemandRequest { key_id: key.to_owned() };
         self.call(async |client| client.rotate_key_on_demand(request).await).unwrap();
     }
@@ -45,7 +45,7 @@ impl Domain {
     }
 
     /// The number of the key's versions, without and with a pending version.
-    fn versions(&self, key: &str) -> (u32, bool) {
+    pub fn versions(&self, key: &str) -> (u32, bool) {
         let key = self.describe(key).unwrap();
         (key.versions, key.multi_region_configuration.unwrap().pending_version)
     }
@@ -56,13 +56,13 @@ impl Domain {
         });
     }
 
-    fn encrypt(&self, key: &str) -> Vec<u8> {
+    pub fn encrypt(&self, key: &str) -> Vec<u8> {
         let (key_id, plaintext) = (key.to_owned(), PLAINTEXT.to_vec());
         let request = v1::EncryptRequest { key_id, plaintext, ..Default::default() };
         self.call(async |client| client.encrypt(request).await).unwrap().value.ciphertext_blob
     }
 
-    fn decrypts(&self, ciphertext: &[u8]) -> bool {
+    pub fn decrypts(&self, ciphertext: &[u8]) -> bool {
         let request =
             v1::DecryptRequest { ciphertext_blob: ciphertext.to_vec(), ..Default::default() };
         let decrypted = self.call(async |client| client.decrypt(request).await);

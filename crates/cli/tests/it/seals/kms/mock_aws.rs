@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 pub(super) const SESSION_TOKEN: &str = "dummy-session-token";
 
-pub(super) struct MockAws {
-    pub(super) url: String,
+pub struct MockAws {
+    pub url: String,
     state: Arc<Mutex<State>>,
 }
 
@@ -22,10 +22,20 @@ struct State {
     requests: Vec<String>,
     /// Responses that come before the regular responses, the last first.
     planned: Vec<(&'static str, String)>,
+    outage: Option<Outage>,
+    /// The connections that [`Outage::Silence`] keeps open.
+    unanswered: Vec<TcpStream>,
+}
+
+/// What the server does with every request, instead of serving it.
+#[derive(Clone, Copy)]
+pub enum Outage {
+    Silence,
+    Response { status: &'static str, body: &'static str },
 }
 
 impl MockAws {
-    pub(super) fn start() -> Self {
+    pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let state = Arc::new(Mutex::new(State::default()));
@@ -40,8 +50,12 @@ impl MockAws {
         self.state.lock().planned = owned.collect();
     }
 
+    pub fn set_outage(&self, outage: Option<Outage>) {
+        self.state.lock().outage = outage;
+    }
+
     /// The head and the body of each request since the last call.
-    pub(super) fn take_requests(&self) -> Vec<String> {
+    pub fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.state.lock().requests)
     }
 }
@@ -50,12 +64,20 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
     let mut reader = BufReader::new(&stream);
     let mut head = String::new();
     while reader.read_line(&mut head).unwrap() > "\r\n".len() {}
+    // A node that stops may leave a connection without a request.
+    if head.is_empty() {
+        return;
+    }
     let len = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut body = String::new();
     reader.take(len.map_or(0, |len| len.parse().unwrap())).read_to_string(&mut body).unwrap();
     let mut state = state.lock();
     state.requests.push(format!("{head}{body}"));
-    let (status, body) = state.planned.pop().unwrap_or_else(|| ("200 OK", respond(&head, &body)));
+    let (status, body) = match state.outage {
+        Some(Outage::Silence) => return state.unanswered.push(stream),
+        Some(Outage::Response { status, body }) => (status, body.to_owned()),
+        None => state.planned.pop().unwrap_or_else(|| ("200 OK", respond(&head, &body))),
+    };
     let len = body.len();
     // The client hangs up on a response that is too long.
     let _ = write!(

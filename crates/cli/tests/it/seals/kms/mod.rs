@@ -2,7 +2,7 @@
 
 mod change_seal;
 mod credentials;
-mod mock_aws;
+pub mod mock_aws;
 mod restart;
 mod sealing_domain;
 mod settings;
@@ -36,7 +36,7 @@ impl KmsKey {
 }
 
 /// Replaces the end of a configuration, from `[seal]` on.
-fn write_seal(config: &Path, seal: &str) {
+pub fn write_seal(config: &Path, seal: &str) {
     let text = fs::read_to_string(config).unwrap();
     let others = text.split("\n[seal]\n").next().unwrap();
     fs::write(config, format!("{others}\n[seal]\n{seal}")).unwrap();
@@ -50,11 +50,11 @@ fn write_domain_id(cluster: &Cluster, id: &str, domain: &str) {
     fs::write(config, format!("domain = {domain:?}\n{others}")).unwrap();
 }
 
-fn pin_own_domain(cluster: &Cluster, id: &str) {
+pub fn pin_own_domain(cluster: &Cluster, id: &str) {
     write_domain_id(cluster, id, &cluster.env()["CONCLAVE_DOMAIN"]);
 }
 
-fn write_private(path: &Path, bytes: impl AsRef<[u8]>) {
+pub fn write_private(path: &Path, bytes: impl AsRef<[u8]>) {
     fs::write(path, bytes).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
 }
