@@ -23,6 +23,7 @@ mod journal;
 mod keys;
 mod links;
 mod membership;
+mod neighbours;
 mod operations;
 mod regions;
 mod seals;
