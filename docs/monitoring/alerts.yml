@@ -276,13 +276,21 @@ groups:
           summary: "A disk of {{ $labels.instance }} has less than 10 % free space"
           description: "Enlarge the disk, or free space outside the data directory."
       - alert: ConclaveClockWrong
-        expr: abs(conclave_clock_seconds - timestamp(conclave_clock_seconds)) > 10
+        expr: abs(conclave_clock_seconds - timestamp(conclave_clock_seconds)) > 10 or conclave_clock_held_seconds > 10
         for: 5m
         labels: { severity: warning }
         annotations:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveclockwrong"
           summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
-          description: "Repair NTP on the node. If all nodes are named, check the clock of Prometheus first."
+          description: "Run `conclave doctor`, and repair NTP before you restart the node. If all nodes are named, check the clock of Prometheus first."
+      - alert: ConclaveClusterTimeAhead
+        expr: quantile by (job) (0.5, conclave_cluster_time_ahead_seconds) > 10
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveclustertimeahead"
+          summary: "The cluster time of {{ $labels.job }} stands still, {{ $value | humanizeDuration }} ahead of the clocks"
+          description: "Nothing expires, and access keys may fail. If the clocks are behind, repair NTP. Otherwise keep the backups from before."
       - alert: ConclaveSecretsUnlocked
         expr: conclave_secrets_unlocked_values > 0
         for: 5m

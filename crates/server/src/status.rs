@@ -67,9 +67,12 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         lag_ms: millis(follower.lag),
         round_trip_us: follower.round_trip.and_then(|time| time.as_micros().try_into().ok()),
     });
+    let clock = hosted.replica.clock_status();
     NodeStatusResponse {
         name: hosted.name.clone(),
-        clock_ms: hosted.replica.own_clock_ms(),
+        clock_ms: clock.wall_ms,
+        clock_held_ms: clock.held_ms,
+        cluster_time_ms: clock.timestamp_ms.unwrap_or_default(),
         disk_free_bytes,
         disk_size_bytes,
         disk_days_left: hosted.replica.disk_days_left(),
@@ -384,6 +387,8 @@ pub(crate) async fn fetch_member_status(
         (report.checkpoint_index, report.state_digest) = (0, Vec::new());
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
         (report.raft_id, report.records_to_reencrypt) = (member.raft_id, None);
+        report.clock_held_ms = 0;
+        report.cluster_time_ms = 0;
         // A thief of the member's TLS key can write these texts.
         report.findings.clear();
         report.followers.clear();
@@ -436,6 +441,8 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         unseal_progress: report.unseal_progress,
         term: report.term,
         clock_ms: report.clock_ms,
+        clock_held_ms: report.clock_held_ms,
+        cluster_time_ms: report.cluster_time_ms,
         disk_free_bytes: report.disk_free_bytes,
         disk_size_bytes: report.disk_size_bytes,
         disk_days_left: report.disk_days_left,

@@ -11,6 +11,7 @@ use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse
 use conclave_seal::SealKind;
 
 use super::advice::{explain_no_quorum, find_outdated_reporter};
+use super::clocks::check_clocks;
 use super::code::Code;
 use super::findings;
 use super::journal;
@@ -26,7 +27,6 @@ use crate::text::{utc, utc_secs};
 /// The notice of an expiry for a node of an older version, which names no date for the renewal.
 const NOTICE_SECONDS: i64 = 21 * 24 * 60 * 60;
 const DISK_FREE_PERCENT_MIN: u64 = 10;
-const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
 
 /// Everything that the checks look at.
 pub struct Observation {
@@ -63,7 +63,7 @@ const CHECKS: [(&str, Check); 14] = [
     ("versions", check_versions),
     (CERTIFICATES, check_certificates),
     ("disks", check_disks),
-    ("clocks", check_clocks),
+    ("clocks", |seen, problems| problems.extend(check_clocks(&seen.status, &seen.time_ms))),
     (SHARES, check_shares),
     (BACKUP, check_backup),
     (RESTART_READINESS, check_restart_readiness),
@@ -182,23 +182,6 @@ fn check_disks(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
             );
             let next = "enlarge the disk, or free space outside the data directory";
             problems.push(Problem::warning(Code::DiskNearlyFull, id, message, next));
-        }
-    }
-}
-
-/// Compares with this machine's clock, which also works without a quorum.
-fn check_clocks(seen: &Observation, problems: &mut Vec<Problem>) {
-    for NodeStatus { id, clock_ms, .. } in seen.status.nodes.iter().filter(|it| it.clock_ms != 0) {
-        let ahead = clock_ms.saturating_sub(*seen.time_ms.end());
-        let behind = seen.time_ms.start().saturating_sub(*clock_ms);
-        let (offset, direction) = (ahead, "ahead of").max((behind, "behind"));
-        if offset > CLOCK_OFFSET_MS_MAX {
-            let message = format!(
-                "the clock of {id} is {} s {direction} this machine's clock",
-                offset / 1000
-            );
-            let next = "repair NTP on the node. If all nodes are named, check this machine first";
-            problems.push(Problem::warning(Code::ClockWrong, id, message, next));
         }
     }
 }

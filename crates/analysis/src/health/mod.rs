@@ -3,6 +3,7 @@
 mod advice;
 mod baseline;
 mod checks;
+mod clocks;
 mod code;
 mod findings;
 pub mod journal;
@@ -18,6 +19,7 @@ mod status;
 pub use advice::{advise_sealed, cause_of, explain_no_quorum, find_outdated_reporter};
 pub use baseline::Baseline;
 pub use checks::{Observation, run_checks};
+pub use clocks::{describe_clock_offset, find_standstill};
 pub use code::Code;
 pub use problem::{Problem, Severity};
 pub use report::Report;

@@ -115,6 +115,8 @@ pub fn node_json(node: &NodeStatus) -> Value {
         "unseal_progress": node.unseal_progress,
         "term": node.term,
         "clock_ms": node.clock_ms,
+        "clock_held_ms": node.clock_held_ms,
+        "cluster_time_ms": node.cluster_time_ms,
         "disk_free_bytes": node.disk_free_bytes,
         "disk_size_bytes": node.disk_size_bytes,
         "disk_days_left": node.disk_days_left,

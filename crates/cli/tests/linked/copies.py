@@ -33,8 +33,9 @@ class Copies:
     def view(self, name):
         client = self.kms[name]
         try:
-            key = client.describe_key(KeyId=self.id)["KeyMetadata"]
-            versions = client.list_key_rotations(KeyId=self.id, IncludeKeyMaterial="ALL_KEY_MATERIAL")["Rotations"]
+            with self.domains.reopening:
+                key = client.describe_key(KeyId=self.id)["KeyMetadata"]
+                versions = client.list_key_rotations(KeyId=self.id, IncludeKeyMaterial="ALL_KEY_MATERIAL")["Rotations"]
         except client.exceptions.NotFoundException:
             return "absent"
         copies = key["MultiRegionConfiguration"]

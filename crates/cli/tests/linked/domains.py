@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import subprocess
+import threading
 import time
 import tomllib
 from pathlib import Path
@@ -49,6 +50,8 @@ class Domains(contextlib.ExitStack):
     def start(self, directory, names, nodes, is_silent, has_fake_clock):
         self.directory, self.names = directory, names
         self._days = 0
+        # Held while nodes are sealed, so that other threads can wait for them.
+        self.reopening = threading.Lock()
         dev = ["dev", "--domains", ",".join(names), "--nodes", str(nodes), "--dir", directory / "dev"]
         clock = self._fake_clock() if has_fake_clock else {}
         expect("conclave dev", self._spawn(dev, group=NODES_GID, env=os.environ | clock), "ready")
@@ -96,13 +99,36 @@ class Domains(contextlib.ExitStack):
         wait_for_value("the links", lambda: [status(name) for name in self.names], [("active", 0)] * 2)
 
     def pass_days(self, days):
-        """Advances the clocks of all nodes."""
-        self._days += days
+        """Advances the clocks of all nodes. A node accepts such a jump only when it opens."""
+        with self.reopening:
+            self._days += days
+            self._write_clock()
+            for name in self.names:
+                for node in json.loads((self.directory / "dev" / name / "cluster.json").read_text())["nodes"]:
+                    self._reopen(name, node)
+
+    def _reopen(self, name: str, node: dict[str, str]) -> None:
+        """Seals and unseals, because `conclave dev` ends with its nodes' processes."""
+        endpoint = f"--endpoints=https://{node['api']}"
+
+        def observe() -> tuple[str, bool, int]:
+            command = [CONCLAVE, "--profile", name, endpoint, "status", "--output", "json"]
+            nodes = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["nodes"]
+            (own,) = (it for it in nodes if it["id"] == node["id"])
+            return own["state"], own["has_quorum"], round((own["clock_ms"] / 1000 - time.time()) / 86_400)
+
+        wait_for_value(f"the clock of {node['id']} in {name}", observe, ("open", True, self._days))
+        self.conclave(name, endpoint, "operator", "seal")
+        code = "=".join(Path(node["config"]).with_name("start-code").read_text().split())
+        self.conclave(name, endpoint, "operator", "unseal", "--start-code", code, *self._shares(name))
+        wait_for_value(f"the opening of {node['id']} in {name}", observe, ("open", True, self._days))
+
+    def _write_clock(self) -> None:
         (self.directory / "clock.next").write_text(f"+{self._days}d\n")
         (self.directory / "clock.next").rename(self.directory / "clock")
 
     def _fake_clock(self):
-        self.pass_days(0)
+        self._write_clock()
         return {
             "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
             "FAKETIME_TIMESTAMP_FILE": str(self.directory / "clock"),

@@ -5,6 +5,11 @@
 //! leader timestamps each command with the median. Other nodes extrapolate from the last applied
 //! timestamp. Only [`WallClock`] reads a wall clock; all intervals use the monotonic clock. A wrong
 //! clock never causes a leader change.
+//!
+//! All clocks may also jump together. So an open node never contributes more than its *expected
+//! time*, which cannot jump; see `expected.rs`.
+
+mod expected;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +18,8 @@ use std::time::{Duration, Instant};
 use conclave_input::time::now_ms;
 use parking_lot::{Mutex, MutexGuard};
 
+use self::expected::{ClockReading, ExpectedTime, TOLERANCE};
+use crate::fence::boot_time;
 use crate::types::RaftId;
 
 /// How long a sample of a voter's clock is valid.
@@ -35,9 +42,22 @@ impl WallClock for SystemClock {
     }
 }
 
+/// A node's clock and the cluster time, for reports. Times are milliseconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockStatus {
+    /// The wall clock as it is, even after a jump.
+    pub wall_ms: u64,
+    /// How far the wall clock is beyond the expected time.
+    pub held_ms: u64,
+    /// The last applied timestamp. `None` before the first.
+    pub timestamp_ms: Option<u64>,
+}
+
 /// A node's own clock, its samples of the other clocks, and the last applied timestamp.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
+    /// `None` while the node is sealed.
+    expected: Mutex<Option<ExpectedTime>>,
     samples: Mutex<BTreeMap<RaftId, ClockSample>>,
     last_timestamp: Mutex<Option<ClockSample>>,
     steady: Mutex<WindowedMin>,
@@ -52,8 +72,7 @@ struct ClockSample {
 
 impl ClockSample {
     fn extrapolate(self, now: Instant) -> u64 {
-        let passed = now.saturating_duration_since(self.at).as_millis();
-        self.ms.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
+        self.ms.saturating_add(millis(now.saturating_duration_since(self.at)))
     }
 }
 
@@ -61,15 +80,43 @@ impl ClusterClock {
     pub(crate) fn new(wall: Arc<dyn WallClock>) -> Self {
         Self {
             wall,
+            expected: Mutex::default(),
             samples: Mutex::default(),
             last_timestamp: Mutex::default(),
             steady: Mutex::default(),
         }
     }
 
-    /// The local wall clock, as reported to the leader.
+    /// Starts the expected time when the node opens, and forgets it when the node is sealed.
+    pub(crate) fn set_open(&self, is_open: bool) {
+        let mut expected = lock(&self.expected);
+        if is_open != expected.is_some() {
+            *expected = is_open.then(|| ExpectedTime::start(self.read()));
+        }
+    }
+
+    /// The lower of the wall clock and the expected time, as reported to the leader.
     pub(crate) fn own_ms(&self) -> u64 {
-        self.wall.now_ms()
+        let status = self.status();
+        status.wall_ms - status.held_ms
+    }
+
+    pub(crate) fn status(&self) -> ClockStatus {
+        let timestamp_ms = lock(&self.last_timestamp).map(|sample| sample.ms);
+        let mut expected = lock(&self.expected);
+        let now = self.read();
+        let own = expected.as_mut().map_or(now.wall, |expected| expected.limit(now));
+        ClockStatus { wall_ms: millis(now.wall), held_ms: millis(now.wall - own), timestamp_ms }
+    }
+
+    /// Whether the cluster time is unknown, or differs from the wall clock.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.now_ms().is_none_or(|ms| ms.abs_diff(self.wall.now_ms()) > millis(TOLERANCE))
+    }
+
+    /// The caller holds the lock of `expected`, so that it sees the readings in order.
+    fn read(&self) -> ClockReading {
+        ClockReading { wall: Duration::from_millis(self.wall.now_ms()), boot: boot_time() }
     }
 
     /// Records the wall clock that `peer` has reported.
@@ -94,8 +141,8 @@ impl ClusterClock {
         configs: &[BTreeSet<RaftId>],
         now: Instant,
     ) -> Option<u64> {
+        let own = self.own_ms();
         let samples = lock(&self.samples);
-        let own = self.wall.now_ms();
         let read = |voter: &RaftId| voter_time(&samples, (me, own), voter, now);
         // Take the earlier of two times, so that the clocks of one set cannot advance the other
         // set.
@@ -112,7 +159,7 @@ impl ClusterClock {
         configs: &[BTreeSet<RaftId>],
         now: Instant,
     ) -> Option<u64> {
-        let own = self.wall.now_ms();
+        let own = self.own_ms();
         let samples = lock(&self.samples);
         let read = |voter: &RaftId| voter_time(&samples, (me, own), voter, now);
         configs.iter().map(|voters| passed_by_majority(voters, read)).min().flatten()
@@ -131,6 +178,9 @@ impl ClusterClock {
     /// Records the timestamp of an applied batch.
     pub(crate) fn record_timestamp(&self, stamp_ms: u64) {
         *lock(&self.last_timestamp) = Some(ClockSample { ms: stamp_ms, at: Instant::now() });
+        if let Some(expected) = lock(&self.expected).as_mut() {
+            expected.record_timestamp(Duration::from_millis(stamp_ms), self.read());
+        }
     }
 
     /// The estimated cluster time: the last applied timestamp plus the time since. `None` before
@@ -168,6 +218,10 @@ impl WindowedMin {
         };
         self.before.map(|before| before.min(least))
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn is_fresh(sample: &ClockSample, now: Instant) -> bool {
@@ -296,6 +350,40 @@ mod tests {
         let leader = clock(TWO_YEARS);
         leader.record_sample(2, 1_000, now);
         assert_eq!(leader.timestamp(1, &set, now), Some(1_000));
+    }
+
+    #[test]
+    fn a_jump_is_held_until_the_node_opens_again() {
+        let wall = Arc::new(Fixed(AtomicU64::new(1_000)));
+        let clock = ClusterClock::new(Arc::clone(&wall) as Arc<dyn WallClock>);
+        let alone = [voters(&[1])];
+        let times = || {
+            let timestamp = clock.timestamp(1, &alone, Instant::now()).unwrap();
+            [clock.own_ms(), timestamp, clock.passed(1, &alone, Instant::now()).unwrap()]
+        };
+        clock.set_open(true);
+        wall.0.store(TWO_YEARS, Ordering::Relaxed);
+        // The server repeats this call for each new root key.
+        clock.set_open(true);
+        assert!(times().iter().all(|ms| *ms < 300_000), "{:?}", times());
+        assert_eq!(clock.status().wall_ms, TWO_YEARS);
+        clock.record_timestamp(TWO_YEARS);
+        assert_eq!(times(), [TWO_YEARS; 3]);
+
+        wall.0.store(2 * TWO_YEARS, Ordering::Relaxed);
+        clock.set_open(false);
+        clock.set_open(true);
+        assert_eq!(times(), [2 * TWO_YEARS; 3]);
+    }
+
+    #[test]
+    fn the_time_is_in_doubt_unless_the_cluster_agrees_with_the_wall_clock() {
+        let clock = clock(TWO_YEARS);
+        assert!(clock.is_in_doubt());
+        for (stamp_ms, is_in_doubt) in [(1_000, true), (TWO_YEARS, false), (2 * TWO_YEARS, true)] {
+            clock.record_timestamp(stamp_ms);
+            assert_eq!(clock.is_in_doubt(), is_in_doubt, "{stamp_ms}");
+        }
     }
 
     #[test]

@@ -42,6 +42,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::audit_log::{AuditLogError, BoundaryFile, CHAIN_ENTRIES_PER_READ_MAX};
+use crate::clock::ClockStatus;
 use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
 use crate::disk::FileError;
@@ -170,6 +171,7 @@ impl Replica {
     /// acknowledge or propose, but its state stays readable.
     pub fn set_participating(&self, participates: bool) {
         self.core.readiness.set_participating(participates);
+        self.core.clock.set_open(participates);
     }
 
     /// The progress of the startup checks. Proposals wait for [`Readiness::Ready`].
@@ -251,9 +253,21 @@ impl Replica {
         clock.steady(passed, now)
     }
 
-    /// The local wall clock in milliseconds since 1970.
+    /// The local wall clock in milliseconds since 1970, held back if it has jumped ahead since the
+    /// node was opened.
     pub fn own_clock_ms(&self) -> u64 {
         self.core.clock.own_ms()
+    }
+
+    /// The raw wall clock and the cluster time, for reports.
+    pub fn clock_status(&self) -> ClockStatus {
+        self.core.clock.status()
+    }
+
+    /// Whether the cluster time is unknown, or is more than 10 s from this node's wall clock. One
+    /// of them is then wrong, so retention must delete nothing.
+    pub fn is_time_in_doubt(&self) -> bool {
+        self.core.clock.is_in_doubt()
     }
 
     /// The current status of this replica.

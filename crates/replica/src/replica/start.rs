@@ -52,6 +52,7 @@ impl Replica {
         let raft_config = Arc::new(config.raft_config()?);
         create_dir(&config.data_dir).on(&config.data_dir)?;
         let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
+        clock.set_open(!config.starts_sealed);
         let counters = Arc::new(Counters::default());
         let (events, event_receiver) = mpsc::unbounded_channel();
         // A sealed node lacks the root key, and so cannot decrypt the MAC key of its files yet.

@@ -50,7 +50,8 @@ pub(crate) async fn keep_inventory(node: Arc<Node>) {
         if log.wants_scan.swap(false, Ordering::Relaxed) || scan_due <= now() {
             scan_due = report(&node, SCAN_JOB, scan(&node, &hosted).await, SCAN_INTERVAL);
         }
-        if prune_due <= now() {
+        // Under a wrong time, a valid certificate could lose its record, and with it a revocation.
+        if prune_due <= now() && !hosted.replica.is_time_in_doubt() {
             prune_due = report(&node, PRUNE_JOB, prune(&node, &hosted).await, PRUNE_INTERVAL);
         }
     }

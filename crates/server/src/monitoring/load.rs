@@ -31,6 +31,13 @@ pub(super) fn register_load(registry: &mut Registry, hosted: &HostedDomain) {
     let round_trips = round_trips.iter().map(|(peer, times)| (label("peer", peer), &**times));
     histograms(registry, "peer_round_trip_seconds", "AppendEntries to a follower", round_trips);
 
+    let clock = replica.clock_status();
+    let help = "How far this node holds its time behind a wall clock that has jumped ahead";
+    optional_gauge(registry, "clock_held_seconds", help, Some(clock.held_ms / 1000));
+    let ahead = clock.timestamp_ms.map(|ms| ms.saturating_sub(clock.wall_ms) / 1000);
+    let help = "How far the cluster time is ahead of this node's wall clock";
+    optional_gauge(registry, "cluster_time_ahead_seconds", help, ahead);
+
     let status = replica.status();
     let lags = status.lags.iter().filter(|(id, _)| **id != status.raft_id);
     let lags =

@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
-use conclave_backup::{BackupSource, Location, Pruned, Repository, Segment};
+use conclave_analysis::health::find_standstill;
+use conclave_backup::{BackupSource, CreatedBackup, Location, Pruned, Repository, Segment};
 use conclave_client::Client;
 use conclave_proto::v1::{
-    CreateBackupRequest, ReadSegmentRequest, RecordBackupRequest, create_backup_response::Chunk,
+    CreateBackupRequest, ReadSegmentRequest, RecordBackupRequest, StatusRequest,
+    create_backup_response::Chunk,
 };
 use futures::{StreamExt, stream::BoxStream};
 use serde_json::json;
@@ -60,7 +62,7 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     source.client.record_backup(RecordBackupRequest { backup, failure: String::new() }).await?;
     let Pruned { deleted, keeps_versions } = match args.keep {
         Some(keep) => app
-            .wait("deleting old backups", repository.prune(&created, keep))
+            .wait("deleting old backups", prune(&source.client, &repository, &created, keep))
             .await
             .map_err(|error| {
                 let (id, error) = (&created.manifest.id, printable(&error.to_string()));
@@ -98,6 +100,22 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
         }
         writeln!(out, "{VERSIONS_NOTE}")
     })
+}
+
+/// Deletes nothing while the cluster time stands still, because only the older backups have the keys
+/// that a wrong time has destroyed.
+async fn prune(
+    client: &Client,
+    repository: &Repository,
+    created: &CreatedBackup,
+    keep: NonZero<usize>,
+) -> Result<Pruned, CliError> {
+    let status = client.only_open().status(StatusRequest { local_only: false }).await?.value;
+    if let Some(problem) = find_standstill(&status) {
+        let reason = problem.message;
+        return Err(CliError::NotDone(format!("no old backup was deleted, because {reason}")));
+    }
+    Ok(repository.prune(created, keep).await?)
 }
 
 /// The nodes of the cluster, through the gRPC API.

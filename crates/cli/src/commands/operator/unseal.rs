@@ -14,6 +14,7 @@ use conclave_proto::NodeState;
 use conclave_proto::v1::UnsealProgress;
 use serde_json::json;
 
+use super::clock_warning::warn_of_wrong_clock;
 use super::shares::{TYPING_ERRORS_MAX, prompt_for_share, read_shares};
 use crate::{
     app::App,
@@ -28,6 +29,7 @@ pub(super) async fn run(
     start_key: &StartKey,
     share_files: &[PathBuf],
 ) -> Result<(), CliError> {
+    warn_of_wrong_clock(app, client).await;
     let reply = if share_files.is_empty() {
         prompt_for_shares(app, client, start_key).await?
     } else {

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::clock_warning::warn_of_wrong_clock;
 use super::shares::read_or_prompt;
 use crate::{
     app::App,
@@ -44,6 +45,8 @@ pub(super) async fn run(
         return Err(CliError::Usage(problem.to_owned()));
     }
     let client = app.client()?;
+    let pinned: Vec<_> = client.endpoints().map(|it| client.at(it)).collect::<Result<_, _>>()?;
+    join_all(pinned.iter().map(|node| warn_of_wrong_clock(app, node))).await;
     let shares = read_or_prompt(app, share_files)?;
     let at = async |endpoint: &Endpoint| {
         let mut node = String::new();

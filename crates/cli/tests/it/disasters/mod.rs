@@ -8,7 +8,7 @@ mod disaster;
 mod page;
 mod row;
 mod rows;
-mod signed_call;
+pub mod signed_call;
 mod site;
 
 use std::collections::BTreeSet;

@@ -9,10 +9,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::row::require;
 use super::site::{OWN, Site};
+use crate::harness::Cluster;
 use crate::harness::tls::{Ca, connect};
 
 #[derive(Clone, Copy)]
-pub(super) enum Listener {
+pub enum Listener {
     SigV4,
     Xks,
 }
@@ -30,6 +31,17 @@ impl Listener {
 
     /// Sends a request with `key`, the JSON output of `access-key create`.
     pub(super) fn call(self, site: &Site, key: &Value) -> Result<(), String> {
+        self.call_at(&site.cluster, &self.address(site), OWN, key)
+    }
+
+    /// Like [`Self::call`], for any cluster. `region` is the name of its domain.
+    pub fn call_at(
+        self,
+        cluster: &Cluster,
+        address: &str,
+        region: &str,
+        key: &Value,
+    ) -> Result<(), String> {
         let (request, service, body) = match self {
             Self::SigV4 => (
                 http::Request::post("/").header("x-amz-target", "TrentService.GenerateRandom"),
@@ -42,12 +54,11 @@ impl Listener {
                 r#"{"requestMetadata":{"kmsRequestId":"1","kmsOperation":"KmsHealthCheck"}}"#,
             ),
         };
-        let address = self.address(site);
-        let (mut head, ()) = request.header("host", &address).body(()).unwrap().into_parts();
+        let (mut head, ()) = request.header("host", address).body(()).unwrap().into_parts();
         let signer = Signer {
             access_key_id: key["access_key_id"].as_str().unwrap(),
             secret: &Secret::copy_from(key["secret_access_key"].as_str().unwrap().as_bytes()),
-            region: OWN,
+            region,
             service,
         };
         signer.sign(&mut head, body.as_bytes(), SystemTime::now()).unwrap();
@@ -57,9 +68,9 @@ impl Listener {
         }
         text += &format!("content-length: {}\r\n\r\n{body}", body.len());
 
-        let ca = Ca::of(&site.cluster.pki());
+        let ca = Ca::of(&cluster.pki());
         let response = tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let mut stream = connect(&address, None, &ca, text.as_bytes()).await.unwrap();
+            let mut stream = connect(address, None, &ca, text.as_bytes()).await.unwrap();
             stream.write_all(text.as_bytes()).await.unwrap();
             let mut response = String::new();
             stream.read_to_string(&mut response).await.unwrap();

@@ -280,6 +280,7 @@ impl Site {
     pub(super) fn pass_eight_days(&mut self) {
         self.days_passed += 8;
         self.clock.as_ref().unwrap().shift(self.days_passed * i64::from(DAY_SECS)).unwrap();
+        self.cluster.accept_clocks(&NODES);
     }
 
     pub(super) fn other(&self) -> &Cluster {

@@ -1,20 +1,27 @@
 //! Wrong clocks and paused processes, on a follower and on the leader.
 //!
 //! All certificates last ten years, so TLS still works for a node that is two years ahead. A single
-//! wrong clock must have no effect.
+//! wrong clock must have no effect, and neither must a jump of all clocks.
 
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::disasters::signed_call::Listener;
 use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::faults::{self, process_state};
+use crate::harness::keys::key;
 use crate::harness::load::{AuditLog, Operation};
 use crate::harness::steady::Load;
 use crate::harness::{Cluster, LONG, json, run, wait_for};
+use crate::operations::monitoring::observer::{Observer, doctor, problems};
+use conclave_faults::Clock;
+use conclave_input::time::{DAY_MS, now_ms};
 use serde_json::Value;
 
 const NODES: usize = 3;
-const TWO_YEARS: i64 = 2 * 365 * 86_400;
+const DAY: i64 = 86_400;
+const TWO_YEARS: i64 = 2 * 365 * DAY;
 const TWO_HOURS: i64 = 2 * 3_600;
 /// The maximum difference between cluster time and the clocks of the majority.
 const SKEW_MAX: Duration = Duration::from_secs(5);
@@ -68,6 +75,121 @@ fn one_wrong_clock_moves_nothing() {
     let began = canaries.began;
     let ops = load.stop_and_verify(&cluster);
     assert_cluster_time(&AuditLog::export(&cluster), &ops, began);
+}
+
+#[test]
+fn a_jump_of_all_clocks_destroys_nothing_and_stops_nothing() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start_with(NODES, &["--sigv4", "--domain-name", "eu"]);
+    schedule_backups(&cluster);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let canaries = CanaryKeys::new(&cluster);
+    let access_key = json(&mut cluster.command("access-key create", &[])).unwrap();
+    let address = cluster.env()["CONCLAVE_SIGV4_ENDPOINTS"].rsplit("https://").next().unwrap();
+    let assert_service = |role: &str| {
+        // Together, they take longer than the scheduler needs to believe the clocks.
+        wait_for_backups(&cluster, 5);
+        canaries.assert_unchanged(&cluster);
+        Listener::SigV4.call_at(&cluster, address, "eu", &access_key).unwrap();
+        let request = format!("access request {role} --for 1h --reason test");
+        run(cluster.cli_as("key-user").args(cluster.command(&request, &[1, 2, 3]).get_args()));
+    };
+
+    shift_all(&clocks, 8 * DAY);
+    let (_, report) = wait_for_clock_problems(&cluster, &["n1", "n2", "n3"]);
+    assert!(report.to_string().contains("a rolling restart accepts the clocks"), "{report}");
+    let node = cluster.own_status("n1").unwrap();
+    assert!(node["clock_ms"].as_u64().unwrap() > now_ms() + 7 * DAY_MS, "{node}");
+    assert!(node["clock_held_ms"].as_u64().unwrap() > 7 * DAY_MS, "{node}");
+    assert_service("auditor");
+
+    shift_all(&clocks, 0);
+    wait_for_clock_problems(&cluster, &[]);
+    assert_service("key-administrator");
+}
+
+/// To the nodes, a pause that their hypervisor hides looks like a jump.
+#[test]
+fn a_rolling_restart_of_a_majority_accepts_the_clocks() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(NODES);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let canaries = CanaryKeys::new(&cluster);
+    cluster.extend_env(clocks[0].env());
+    shift_all(&clocks, 8 * DAY);
+    wait_for_clock_problems(&cluster, &["n1", "n2", "n3"]);
+
+    cluster.accept_clocks(&["n1"]);
+    wait_for_clock_problems(&cluster, &["n2", "n3"]);
+    canaries.assert_unchanged(&cluster);
+
+    cluster.accept_clocks(&["n2"]);
+    wait_for_clock_problems(&cluster, &[]);
+    canaries.wait_for_destruction(&cluster);
+}
+
+#[test]
+fn a_cluster_that_was_off_for_30_days_starts_normally() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(NODES);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let canaries = CanaryKeys::new(&cluster);
+    let ids = ["n1", "n2", "n3"];
+    ids.iter().for_each(|id| cluster.terminate(id));
+    shift_all(&clocks, 30 * DAY);
+    cluster.extend_env(clocks[0].env());
+    ids.iter().for_each(|id| cluster.restart(id));
+    let unsealed = cluster.enter_shares("n1", &[1]);
+    assert!(!String::from_utf8_lossy(&unsealed.stderr).contains("clock"), "{unsealed:?}");
+    cluster.unseal_all(&ids);
+
+    wait_for_clock_problems(&cluster, &[]);
+    canaries.wait_for_destruction(&cluster);
+    cluster.assert_consistent();
+}
+
+#[test]
+fn opening_under_a_wrong_clock_warns_and_the_standstill_fails_doctor_and_keeps_backups() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(1);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let backups = cluster.dir.path().join("backups");
+    let back_up =
+        |cluster: &Cluster| json(cluster.command("backup create --keep 1 --to", &[]).arg(&backups));
+    back_up(&cluster).unwrap();
+
+    cluster.terminate("n1");
+    shift_all(&clocks, 8 * DAY);
+    cluster.restart("n1");
+    for (line, share) in [("operator unseal", 1), ("operator unseal --all", 2)] {
+        let output = cluster.command(line, &[share]).output().unwrap();
+        let warning = String::from_utf8_lossy(&output.stderr);
+        assert!(warning.contains("s ahead of this machine's clock"), "{line}: {output:?}");
+    }
+    cluster.unseal_all(&["n1"]);
+
+    // Neither the correction nor a restart brings the cluster time back.
+    shift_all(&clocks, 0);
+    cluster.accept_clocks(&["n1"]);
+    (1..=5).for_each(|share| drop(run(&mut cluster.command("operator prove", &[share]))));
+    let (code, report) = wait_for_clock_problems(&cluster, &[""]);
+    let problems = report["problems"].as_array().unwrap().iter();
+    let mut failures = problems.filter(|it| it["severity"] == "failure");
+    assert!(code == 1 && failures.all(|it| it["code"] == "clock-wrong"), "{report}");
+    let mut observer = Observer::new(&cluster);
+    observer.add("", "ClusterTimeAhead").check_alerts(&cluster, ".*(Clock|ClusterTime).*").unwrap();
+
+    let refusal = back_up(&cluster).unwrap_err();
+    assert!(refusal.contains("no old backup was deleted"), "{refusal}");
+    assert_eq!(count_backups(&cluster, &backups), 2);
 }
 
 /// Approvals count only from the last addition or removal of a name. A fast clock must not move
@@ -126,6 +248,39 @@ fn a_paused_process_takes_nothing_back() {
     assert_cluster_time(&AuditLog::export(&cluster), &ops, began);
 }
 
+fn shift_all(clocks: &[Clock], seconds: i64) {
+    clocks.iter().for_each(|clock| clock.shift(seconds).unwrap());
+}
+
+/// Waits until `clock-wrong` has exactly these subjects. Returns the exit code and the report.
+fn wait_for_clock_problems(cluster: &Cluster, subjects: &[&str]) -> (i32, Value) {
+    wait_for(&format!("clock-wrong for {subjects:?}"), LONG, || {
+        let (code, report) = doctor(cluster.cli(), &[]);
+        let problems = problems(&report);
+        let found = problems.iter().filter_map(|it| it.strip_prefix("clock-wrong")).map(str::trim);
+        let is_expected = found.eq(subjects.iter().copied()) && !problems.contains("no-quorum");
+        is_expected.then_some((code, report))
+    })
+}
+
+/// From its next start, `n1` makes a backup every second.
+fn schedule_backups(cluster: &Cluster) {
+    let config = &cluster.node("n1").config;
+    let section = "\n[backup]\nto = \"backups\"\nevery = \"1s\"\nkeep = 1\n";
+    fs::write(config, fs::read_to_string(config).unwrap() + section).unwrap();
+}
+
+fn wait_for_backups(cluster: &Cluster, count: usize) {
+    let written = || cluster.log_of("n1").matches("backup written and verified").count();
+    let before = written();
+    wait_for("scheduled backups", LONG, || (written() >= before + count).then_some(()));
+}
+
+fn count_backups(cluster: &Cluster, repository: &Path) -> usize {
+    let list = json(cluster.command("backup list", &[]).arg(repository)).unwrap();
+    list["backups"].as_array().unwrap().len()
+}
+
 /// The leader, or else a follower.
 fn pick(cluster: &Cluster, leads: bool) -> String {
     if leads { cluster.leader() } else { cluster.follower() }
@@ -158,6 +313,10 @@ impl CanaryKeys {
         assert!(deletion["deletion_ms"].as_u64().unwrap() > 0, "{deletion}");
         let began = (Instant::now(), SystemTime::now());
         Self { began, disabled, pending, deletion }
+    }
+
+    fn wait_for_destruction(&self, cluster: &Cluster) {
+        wait_for("the destruction", LONG, || key(cluster, &["tombstone", &self.pending]).ok());
     }
 
     /// Asserts at every node that the key states and the deletion date are unchanged.

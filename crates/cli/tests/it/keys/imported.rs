@@ -111,12 +111,13 @@ fn material_expires_once_though_the_leader_dies_in_the_middle() {
     for (round, days) in (1_usize..).zip([31_i64, 61, 91]) {
         let leader = cluster.leader();
         clocks.iter().for_each(|clock| clock.shift(days * DAY).unwrap());
+        let others: Vec<String> = nodes.iter().filter(|id| **id != leader).cloned().collect();
+        cluster.accept_clocks(&others);
         // Kill the leader as soon as the expiries have begun.
         wait_for("the first of them to expire", LONG, || {
             keys[0].is_pending_import(&cluster).then_some(())
         });
         cluster.kill(&leader);
-        let others: Vec<String> = nodes.iter().filter(|id| **id != leader).cloned().collect();
         wait_for("all of them to expire", LONG, || {
             keys.iter().all(|key| key.is_pending_import(&cluster)).then_some(())
         });
@@ -171,6 +172,7 @@ fn one_clock_expires_no_material_and_brings_none_back() {
     // stays there across a restart.
     let past = 30 * DAY + HOUR;
     clocks.iter().for_each(|clock| clock.shift(past).unwrap());
+    cluster.accept_clocks(&nodes);
     wait_for("the material to expire", LONG, || key.is_pending_import(&cluster).then_some(()));
     for leads in [false, true] {
         let back = if leads { cluster.leader() } else { cluster.follower() };

@@ -40,6 +40,8 @@ fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
         }
         let leader = cluster.leader();
         set_all(days * DAY);
+        let followers: Vec<_> = cluster.names().into_iter().filter(|id| *id != leader).collect();
+        cluster.accept_clocks(&followers);
         // Kill the leader as soon as the scheduled actions have begun.
         wait_for("the first of them to happen", LONG, || {
             let first = is_gone(&cluster, &deleted[0]) || versions(&cluster, &rotated[0]) > round;
@@ -81,6 +83,9 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         let id = if leads { cluster.leader() } else { cluster.follower() };
         let number = id[1..].parse::<usize>().unwrap() - 1;
         clocks[number].shift(TWO_YEARS).unwrap();
+        if !leads {
+            cluster.accept_clocks(&[&id]);
+        }
         cluster.wait_clock_offset(&id, TWO_YEARS);
         // Let the scheduler run several times. Its interval is a second, and every iteration here
         // takes a commit.
@@ -97,6 +102,7 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         (0..3).filter(|n| format!("n{}", n + 1) != cluster.follower()).collect();
     clocks[(0..3).find(|n| !others.contains(n)).unwrap()].shift(-2 * 3_600).unwrap();
     others.iter().for_each(|n| clocks[*n].shift(8 * DAY).unwrap());
+    others.iter().for_each(|n| cluster.accept_clocks(&[format!("n{}", n + 1)]));
     wait_for("the key to be destroyed", LONG, || is_gone(&cluster, &deleted).then_some(()));
     assert_eq!(versions(&cluster, &rotated), 1);
     assert_eq!(audited(&cluster, "DestroyKey").get(&deleted), Some(&1));

@@ -200,7 +200,6 @@ fn a_restored_domain_destroys_no_key_for_a_week() {
 
     cluster.stop_process("n1");
     std::fs::remove_dir_all(&cluster.node("n1").data_dir).unwrap();
-    cluster.nodes[0].env.extend(clock.env());
     clock.shift(91 * DAY).unwrap();
     restore_into(&mut cluster, "n1", &dir, &made);
     // The scheduler works in the order of the dates, so the deletion has had its turn.
@@ -208,8 +207,9 @@ fn a_restored_domain_destroys_no_key_for_a_week() {
     wait_for("the rotation", LONG, || (describe(&rotated).ok()?["versions"] == 2).then_some(()));
     assert_eq!(describe(&deleted).unwrap()["state"], "PendingDeletion");
     clock.shift(99 * DAY).unwrap();
+    cluster.accept_clocks(&["n1"]);
     wait_for("the deletion", LONG, || {
-        describe(&deleted).err().filter(|it| it.contains("not exist"))
+        keys::key(&cluster, &["describe", &deleted]).err().filter(|it| it.contains("not exist"))
     });
 }
 

@@ -18,16 +18,15 @@ fn a_node_and_a_client_that_renewed_under_a_fast_clock_work_once_it_is_right() {
     let good = wait_successor(&cluster, "n1", &configured);
     let clock = Clock::create(cluster.dir.path().join("clock")).unwrap();
     cluster.node_mut("n1").env.extend(clock.env());
-    cluster.kill("n1");
-    cluster.restart("n1");
-    cluster.unseal("n1");
+    cluster.extend_env(clock.env());
+    clock.shift(5 * HOUR.cast_signed()).unwrap();
+    cluster.accept_clocks(&["n1"]);
     let client = |line: &str| {
         let mut command = cluster.cli_as("key-user");
-        command.args(["--output", "json"]).args(line.split(' ')).envs(clock.env());
+        command.args(["--output", "json"]).args(line.split(' '));
         json(&mut command)
     };
 
-    clock.shift(5 * HOUR.cast_signed()).unwrap();
     let file = renewed_file(&cluster, "n1");
     wait_for("the early renewal", LONG, || {
         // A request moves the cluster time.

@@ -8,6 +8,16 @@ use conclave_faults::Clock;
 use super::super::{Cluster, LONG, conclave, run, wait_for};
 
 impl Cluster {
+    /// Restarts and opens these nodes in turn, because an open node does not follow a clock that
+    /// jumps ahead. Once a majority has accepted its clocks, the other nodes follow.
+    pub fn accept_clocks(&mut self, ids: &[impl AsRef<str>]) {
+        for id in ids.iter().map(AsRef::as_ref) {
+            self.terminate(id);
+            self.restart(id);
+            self.open_all(&[id]);
+        }
+    }
+
     /// Waits until the node's log timestamps show a clock offset of `seconds`, to the hour. An
     /// empty connection provokes a debug log line.
     pub fn wait_clock_offset(&self, id: &str, seconds: i64) {
@@ -72,7 +82,8 @@ pub fn restart_with_fake_clocks(cluster: &mut Cluster) -> Vec<Clock> {
     }
     clocks[0].shift(0).unwrap();
     for (id, clock) in ids.iter().zip(&clocks) {
-        cluster.launch(id, &clock.env());
+        cluster.node_mut(id).env.extend(clock.env());
+        cluster.launch(id, &[]);
     }
     cluster.unseal_all(&ids);
     clocks

@@ -140,6 +140,27 @@ fn a_node_that_is_many_entries_or_many_minutes_behind_raises_an_alert() {
 }
 
 #[test]
+fn a_held_clock_and_a_cluster_time_ahead_of_most_clocks_raise_an_alert() {
+    let cases = [
+        ("clock_held", [0, 0, 600], Some("ClockWrong")),
+        ("cluster_time_ahead", [0, 0, 600], None),
+        ("cluster_time_ahead", [0, 600, 600], Some("ClusterTimeAhead")),
+    ];
+    let tests = cases.map(|(metric, seconds, alert)| {
+        let input = seconds.iter().zip(1..).map(|(value, node)| {
+            let series = format!("conclave_{metric}_seconds{{job=\"eu\",instance=\"n{node}\"}}");
+            json!({ "series": series, "values": format!("{value}x10") })
+        });
+        let firing = alert.map(|name| json!({ "labels": format!("{{alertname=\"Conclave{name}\"}}"), "value": 1 }));
+        let expr = "count by (alertname) (ALERTS{alertstate=\"firing\", alertname=~\".*(Clock|ClusterTime).*\"})";
+        let test = json!({ "expr": expr, "eval_time": "10m", "exp_samples": firing.as_slice() });
+        json!({ "interval": "1m", "input_series": input.collect::<Value>(), "promql_expr_test": [test] })
+    });
+    let rules = document("monitoring/alerts.yml");
+    promtool(["test", "rules"], &json!({ "rule_files": [rules], "tests": tests })).unwrap();
+}
+
+#[test]
 fn each_kind_of_unusual_use_and_a_stale_run_raise_exactly_their_alert() {
     let fresh = ("last_run_timestamp_seconds".to_owned(), "0+60x240");
     let finding =

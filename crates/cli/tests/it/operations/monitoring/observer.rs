@@ -81,13 +81,15 @@ impl Observer {
         }
     }
 
-    /// Sets the clocks of the observer and of all nodes to `days` after the real time.
-    pub fn travel(&mut self, node_clocks: &[Clock], days: i64) {
+    /// Sets the clocks of the observer and of all nodes to `days` after the real time. `n1` and
+    /// `n2` restart to accept that, and `n3` follows them.
+    pub fn travel(&mut self, cluster: &mut Cluster, node_clocks: &[Clock], days: i64) {
         self.shift_seconds = days * 86_400;
         let own = self.clock.get_or_insert_with(|| Clock::create(self.clock_file.clone()).unwrap());
         for clock in node_clocks.iter().chain([&*own]) {
             clock.shift(self.shift_seconds).unwrap();
         }
+        cluster.accept_clocks(&["n1", "n2"]);
     }
 
     pub fn cli(&self, cluster: &Cluster) -> Command {

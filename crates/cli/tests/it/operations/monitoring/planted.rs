@@ -46,9 +46,9 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
 
     // The holder of share 5 misses the second round of proofs.
     observer.prove(&cluster, &[1, 2, 3, 4, 5]);
-    observer.travel(&clocks, 60);
+    observer.travel(&mut cluster, &clocks, 60);
     observer.prove(&cluster, &[1, 2, 3, 4]);
-    observer.travel(&clocks, 100);
+    observer.travel(&mut cluster, &clocks, 100);
     observer.prove(&cluster, &[1, 2, 3]);
     observer.remove("share-not-proved", "ShareNotProved").remove("too-few", "TooFew");
     expect_unproved(&mut observer, 5);
@@ -58,7 +58,14 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     // and fails only to decrypt.
     cluster.tokens("n3").remove_tokens();
     let functions = vec!["C_Decrypt".to_owned()];
-    hsm_of_n2.set(&Faults { functions, fail_always: Some(DEVICE_ERROR), ..Faults::default() });
+    let failing = Faults { functions, fail_always: Some(DEVICE_ERROR), ..Faults::default() };
+    hsm_of_n2.set(&failing);
+    let travel_with_failing_hsm = |observer: &mut Observer, cluster: &mut Cluster, days| {
+        // n2 needs its HSM for the restart.
+        hsm_of_n2.set(&Faults::default());
+        observer.travel(cluster, &clocks, days);
+        hsm_of_n2.set(&failing);
+    };
     observer.add("hsm-failed n2", r#"HsmDoesNotUnwrap node="n2""#);
     observer.add("hsm-failed n3", r#"HsmDoesNotUnwrap node="n3""#);
     assert_eq!(ways(&observer, &cluster), json!(["operators", "backup"]));
@@ -73,7 +80,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     observer
         .add("backup-old", "BackupOld")
         .add("backup-failing n1", r#"BackupJobFailing instance="n1""#);
-    observer.travel(&clocks, 160);
+    travel_with_failing_hsm(&mut observer, &mut cluster, 160);
     observer.prove(&cluster, &[1, 2]);
     expect_unproved(&mut observer, 4);
     for share in 1..=3 {
@@ -83,7 +90,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     assert_eq!(ways(&observer, &cluster), json!(["operators"]));
 
     // k - 1 people are left, and the cluster still serves.
-    observer.travel(&clocks, 200);
+    travel_with_failing_hsm(&mut observer, &mut cluster, 200);
     observer.prove(&cluster, &[1]);
     expect_unproved(&mut observer, 3);
     observer.remove("single-loss", "SingleLoss").add("no-way-to-reopen", "NoWayToReopen");
@@ -161,7 +168,7 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     assert_eq!(doctor(cluster.cli(), &["--after", &before]).0, 1, "a new warning fails a change");
 
     // Four days pass. The next commit moves the cluster time.
-    observer.travel(&clocks, 4);
+    observer.travel(&mut cluster, &clocks, 4);
     observer.prove(&cluster, &[1]);
     observer.add("certificate-expiry n2", r#"CertificateExpiring instance="n2""#);
     observer.add("backup-old", "BackupOld").wait_exactly(&cluster);
