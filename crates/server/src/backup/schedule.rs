@@ -196,6 +196,11 @@ impl BackupJob<'_> {
         created: &CreatedBackup,
     ) -> Result<(), BackupError> {
         let location = &self.schedule.to;
+        // Only the older backups have the keys that a wrong time has destroyed.
+        if self.host.hosted.replica.is_time_in_doubt() {
+            warn!(%location, id = created.manifest.id, "backup written and verified, but no old backup is deleted while this node's clock differs from the cluster time; see `conclave doctor`");
+            return Ok(());
+        }
         let Pruned { deleted, keeps_versions } =
             repository.prune(created, self.schedule.keep).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
