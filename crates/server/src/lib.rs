@@ -176,7 +176,6 @@ async fn serve(
     }
     // Blocking: nothing serves yet, and the node cannot start without these files.
     let certificates = Arc::new(load_certificates(&config)?);
-    let xks_certificate = config.xks.as_ref().map(|xks| xks.load_certificate()).transpose()?;
     stay_down_for_drill(&certificates).await;
     let api_listener = bind(config.api.listen)?;
     let peer_listener = bind(config.peer.listen)?;
@@ -252,8 +251,8 @@ async fn serve(
         let router = sigv4_routes(&node, Arc::clone(&service));
         serve_signed("SigV4 listener", socket, router, None, &node.listeners.sigv4)
     });
-    let xks = xks_listener.zip(xks_certificate).map(|(socket, first)| {
-        let certificate = Some(watch_xks_certificate(&node, first));
+    let xks = xks_listener.map(|socket| {
+        let certificate = Some(watch_xks_certificate(&node));
         serve_signed("XKS listener", socket, xks_router(service), certificate, &node.listeners.xks)
     });
     let api =

@@ -16,6 +16,7 @@ mod log;
 mod memory;
 mod probe;
 mod raft;
+mod real_path;
 mod restart_readiness;
 mod seal;
 mod tls;
@@ -200,7 +201,7 @@ impl Config {
         let data_dir = base_dir.join(raw.data_dir);
         let trusted = |key, given: Option<PathBuf>, default: &str| {
             let path = base_dir.join(given.unwrap_or_else(|| default.into()));
-            if resolve_links(&path).starts_with(resolve_links(&data_dir)) {
+            if real_path::is_inside(&path, &data_dir) {
                 let expected =
                     "must be outside data_dir, where an attacker with the disk could write";
                 return Err(ConfigError::Value {
@@ -333,20 +334,6 @@ fn check_zone(value: String) -> Result<String, ConfigError> {
         return Ok(value);
     }
     Err(ConfigError::Value { key: "zone", value, expected: "takes up to 63 of a-z, 0-9 and '-'" })
-}
-
-/// Converts `path` to an absolute path without links and without `..`. The path need not exist.
-fn resolve_links(path: &Path) -> PathBuf {
-    let mut resolved = PathBuf::new();
-    for part in Path::new(".").join(path).components() {
-        if part == std::path::Component::ParentDir {
-            resolved.pop();
-        } else {
-            resolved.push(part);
-            resolved = resolved.canonicalize().unwrap_or(resolved);
-        }
-    }
-    resolved
 }
 
 #[cfg(test)]

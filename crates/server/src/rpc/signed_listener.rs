@@ -8,6 +8,8 @@ use conclave_pki::ServerCertificate;
 use conclave_transport::{App, QuotaGroup};
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::server::ResolvesServerCertUsingSni;
 
 use crate::node::Node;
 use crate::rpc::api_listener::{must_leave, sign_domain_proof};
@@ -17,7 +19,7 @@ pub(crate) struct SignedApp {
     pub(crate) router: Router,
     pub(crate) node: Arc<Node>,
     /// `None`: the node's own certificate.
-    pub(crate) certificate: Option<watch::Receiver<ServerCertificate>>,
+    pub(crate) certificate: Option<watch::Receiver<Option<ServerCertificate>>>,
 }
 
 impl App for SignedApp {
@@ -28,7 +30,8 @@ impl App for SignedApp {
     }
 
     fn own_tls(&self) -> Option<Arc<ServerConfig>> {
-        self.certificate.as_ref().map(|active| Arc::clone(&active.borrow().config))
+        let active = self.certificate.as_ref()?.borrow();
+        Some(active.as_ref().map_or_else(refusing_config, |it| Arc::clone(&it.config)))
     }
 
     fn quota_group(&self, name: &str) -> Option<QuotaGroup> {
@@ -50,4 +53,14 @@ impl App for SignedApp {
     async fn wait_for_drain(&self) {
         self.node.gate.wait_for_end_of_grace().await;
     }
+}
+
+/// The TLS of a port that has no certificate yet. Every handshake fails.
+fn refusing_config() -> Arc<ServerConfig> {
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has cipher suites for both versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+    Arc::new(config)
 }

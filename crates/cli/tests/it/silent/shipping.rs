@@ -88,7 +88,7 @@ fn a_proxy_without_a_server_acknowledges_nothing_and_a_huge_event_blocks_nothing
 
 #[test]
 fn a_program_that_takes_the_newest_file_away_costs_no_event() {
-    let cluster = start_with_sections("[[audit.files]]\nname = 'disk'\ndir = '../events'");
+    let mut cluster = start_with_sections("[[audit.files]]\nname = 'disk'\ndir = '../events'");
     let dir = cluster.dir.path().join("events");
     let file_with = |text: &str| {
         wait_for("the event", LONG, || {
@@ -103,6 +103,11 @@ fn a_program_that_takes_the_newest_file_away_costs_no_event() {
 
     let second = create_key(&cluster);
     fs::rename(file_with(&second), cluster.dir.path().join("rotated")).unwrap();
+    file_with(&create_key(&cluster));
+
+    cluster.kill("n1");
+    cluster.restart("n1");
+    cluster.open_all(&["n1"]);
     file_with(&create_key(&cluster));
 }
 

@@ -24,7 +24,7 @@ const ROUNDS_PER_CONNECTION: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() {
-    let cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(3);
     let first = cluster.pki();
     let load = Load::start(&cluster, TlsPaths::of(&first, "dev"));
     load.workers.wait_for_more(50);
@@ -103,11 +103,21 @@ async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() 
         }
         assert!(node["certificate_not_after"].as_str() < node["ca_not_after"].as_str());
     }
+
+    let files = [("CA_CERT", "ca.pem"), ("CLIENT_CERT", "dev.pem"), ("CLIENT_KEY", "dev.key")];
+    cluster.extend_env(
+        files.map(|(name, file)| {
+            (format!("CONCLAVE_{name}"), second.join(file).display().to_string())
+        }),
+    );
+    cluster.kill("n1");
+    cluster.restart("n1");
+    cluster.open_all(&["n1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
-    let cluster = Cluster::start(1);
+    let mut cluster = Cluster::start(1);
     let (node, pki) = (cluster.nodes[0].clone(), cluster.pki());
     let at = node_dir(&node);
     let good = ["ca.pem", "node.pem", "node.key"].map(|name| fs::read(at.join(name)).unwrap());
@@ -178,6 +188,11 @@ async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
     );
     let log = cluster.log_of(&node.id);
     assert!(log.contains("expires in less than"), "the last of ten days is warned of");
+
+    let reloaded = served_serial(&node.api, &pki).await;
+    cluster.kill(&node.id);
+    cluster.restart(&node.id);
+    assert_eq!(served_serial(&node.api, &pki).await, reloaded);
 }
 
 fn node_dir(node: &NodeInfo) -> PathBuf {

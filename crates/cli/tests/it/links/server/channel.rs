@@ -20,7 +20,7 @@ use crate::links::{Domain, cut, heal, link};
 
 #[test]
 fn keys_cross_only_a_link_that_both_sides_have_approved() {
-    let (eu, us) = std::thread::scope(|scope| {
+    let (mut eu, us) = std::thread::scope(|scope| {
         let eu = scope.spawn(|| Domain::start("eu", "frankfurt", 1));
         let (us, pki) = (Cluster::start(1), tempfile::tempdir().unwrap());
         run(conclave()
@@ -64,6 +64,10 @@ fn keys_cross_only_a_link_that_both_sides_have_approved() {
         check.map(|it| String::from_utf8([it.stdout, it.stderr].concat()).unwrap()).unwrap();
     assert!(check.contains("the files in links/us/ are unusable"), "{check}");
     assert_eq!(eu.audit_size(), size);
+    eu.kill("n1");
+    eu.restart("n1");
+    eu.open_all(&["n1"]);
+    eu.wait_broken("us", "the files in links/us/ are unusable");
     fs::write(&file, certificate).unwrap();
     heal(&eu, &us);
     [&eu, &us].iter().for_each(|domain| domain.wait_versions(&key, 3));
