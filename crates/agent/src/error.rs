@@ -1,9 +1,10 @@
-//! The reasons why the agent cannot start.
+//! The reasons why the agent cannot use an address or a file.
 
 use std::io;
 use std::path::PathBuf;
 
 use conclave_input::InputError;
+use conclave_neighbour::NeighbourError;
 
 /// An unusable address or file.
 #[derive(Debug, thiserror::Error)]
@@ -15,4 +16,23 @@ pub enum SetupError {
     Input(#[from] InputError),
     #[error("{0}")]
     Invalid(String),
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl SetupError {
+    /// Whether a listener may open later with the same flags, such as when its directory is back.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::File { .. } | Self::Unavailable(_))
+    }
+}
+
+impl From<NeighbourError> for SetupError {
+    fn from(error: NeighbourError) -> Self {
+        Self::Unavailable(match error {
+            // Without the duration, the text stays the same and is logged once.
+            NeighbourError::Hanging { name, .. } => format!("{name} does not answer"),
+            NeighbourError::NoThread { .. } => error.to_string(),
+        })
+    }
 }

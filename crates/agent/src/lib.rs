@@ -6,11 +6,15 @@
 //! KMIP's clients prove a pinned public key instead.
 //!
 //! A protocol that the agent translates sees only the trait [`Cluster`], so its tests need no node.
+//!
+//! A start reads each file as a reload does, so an unusable one disables only what depends on it.
+//! The functions named `check` return the same warnings, but open and create nothing.
 
 pub mod aws;
 mod cluster;
 mod ecdsa_signature;
 mod error;
+mod followed_file;
 pub mod kmip;
 pub mod kubernetes;
 mod net;
@@ -20,4 +24,4 @@ pub mod transit;
 
 pub use cluster::{CallError, Cluster, EncodedCall, EncodedResult};
 pub use error::SetupError;
-pub use net::ReservedPort;
+pub use net::{ReservedPort, check_port, check_socket};

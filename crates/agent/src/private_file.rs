@@ -3,13 +3,60 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_input::{Input, Limit};
+use rustix::fs::Access;
 use zeroize::Zeroizing;
 
 use crate::error::SetupError;
+use crate::followed_file::{FileRole, FollowedFile, use_file};
+
+/// A kind of private file.
+pub(crate) struct PrivateFile<T> {
+    pub(crate) role: FileRole<T>,
+    /// Makes the text of a new file from a new secret.
+    pub(crate) render: fn(&str) -> String,
+    pub(crate) load: fn(&Path) -> Result<T, SetupError>,
+}
+
+impl<T: Send + Sync + 'static> PrivateFile<T> {
+    /// Creates a missing file, unless this process has already seen one: an operator may be about
+    /// to replace it.
+    pub(crate) async fn open(self, path: PathBuf) -> FollowedFile<T> {
+        let Self { role, render, load } = self;
+        let has_existed = AtomicBool::new(false);
+        // Blocking: a followed file runs its loader on a neighbour's thread.
+        let file = FollowedFile::new(path, role, move |path| {
+            if !has_existed.load(Ordering::Relaxed) {
+                create_if_missing(path, render)?;
+                has_existed.store(true, Ordering::Relaxed);
+            }
+            load(path)
+        });
+        file.loaded().await
+    }
+
+    /// The problems that [`Self::open`] would have.
+    pub(crate) async fn check(self, path: PathBuf) -> Vec<String> {
+        let load = self.load;
+        let checked = use_file(&path, move |path| match path.symlink_metadata() {
+            Ok(_) => load(path).map(drop),
+            Err(_) => check_creatable(path),
+        });
+        let FileRole { protocol, without, .. } = self.role;
+        Vec::from_iter(checked.await.err().map(|error| format!("{protocol}: {without}: {error}")))
+    }
+}
+
+/// Fails unless this user may create files in the directory of `path`.
+pub(crate) fn check_creatable(path: &Path) -> Result<(), SetupError> {
+    rustix::fs::access(directory_of(path), Access::WRITE_OK | Access::EXEC_OK).map_err(|error| {
+        SetupError::File { verb: "create", path: path.to_owned(), source: error.into() }
+    })
+}
 
 /// Creates a complete file with mode 600, whose text `render` makes from a new secret. If another
 /// agent creates the file at the same moment, the first file stays, and both agents use its secret.
@@ -18,7 +65,12 @@ pub(crate) fn create_if_missing(path: &Path, render: fn(&str) -> String) -> Resu
         return Ok(());
     }
     let secret = Zeroizing::new(hex::encode(Key::generate(&mut SystemEntropy).expose()));
-    let failed = |source| SetupError::File { verb: "write", path: path.to_owned(), source };
+    // The whole error names the temporary file, and so would be a new warning at each attempt.
+    let failed = |error: io::Error| SetupError::File {
+        verb: "write",
+        path: path.to_owned(),
+        source: error.kind().into(),
+    };
     create(path, &Zeroizing::new(render(&secret))).map_err(failed)
 }
 
@@ -34,13 +86,15 @@ pub(crate) fn read(path: &Path, limit: Limit) -> Result<Zeroizing<String>, Setup
         );
     }
     if found.mode() & 0o027 != 0 {
-        return refused("is open to other users; delete the file, and the agent creates a new key");
+        return refused(
+            "is open to other users; delete the file, and the agent creates a new key at its next start",
+        );
     }
     Ok(Input::from_reader(path, file).text(limit)?)
 }
 
 fn create(path: &Path, text: &str) -> io::Result<()> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = directory_of(path);
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     file.write_all(text.as_bytes())?;
     file.as_file().sync_all()?;
@@ -48,4 +102,8 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
         Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
         _ => File::open(dir)?.sync_all(),
     }
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

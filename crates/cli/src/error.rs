@@ -11,6 +11,7 @@ use conclave_audit::Finding;
 use conclave_backup::BackupError;
 use conclave_client::{ClientError, EndpointError, ServiceError};
 use conclave_envelope::EnvelopeError;
+use conclave_neighbour::NeighbourError;
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
 use conclave_proto::{Exception, RefusalCause};
 use conclave_server::recovery::RecoverError;
@@ -110,8 +111,14 @@ impl From<SetupError> for CliError {
         match error {
             SetupError::File { verb, path, source } => Self::File { verb, path, source },
             SetupError::Input(error) => error.into(),
-            SetupError::Invalid(message) => Self::Usage(message),
+            SetupError::Invalid(message) | SetupError::Unavailable(message) => Self::Usage(message),
         }
+    }
+}
+
+impl From<NeighbourError> for CliError {
+    fn from(error: NeighbourError) -> Self {
+        Self::NotDone(error.to_string())
     }
 }
 

@@ -20,6 +20,7 @@ mod old_syntax;
 mod output;
 mod recovery_file;
 mod server;
+mod service;
 mod start_codes;
 mod time;
 mod tls_files;
@@ -72,7 +73,7 @@ fn main() -> ExitCode {
         app.print_warning(&format!("warning: {UNLOCKED_SECRETS}"));
         warnings.push(UNLOCKED_SECRETS.to_owned());
     }
-    match done {
+    let code = match done {
         Ok(code) => {
             // Scripts expect at most one JSON object on stderr, and an error has precedence.
             if app.output() == Format::Json && !warnings.is_empty() {
@@ -81,7 +82,9 @@ fn main() -> ExitCode {
             code
         }
         Err(error) => error.report(app.output()),
-    }
+    };
+    conclave_neighbour::stderr::flush_before_exit();
+    code
 }
 
 async fn run(app: &App, command: Command) -> Result<(), CliError> {

@@ -10,6 +10,7 @@ use comfy_table::{Cell, Table, presets};
 pub(crate) use conclave_analysis::text::{escaped, indented, lines, or_dash, printable};
 use conclave_client::Reply;
 use conclave_input::terminal::TextWriter;
+use conclave_neighbour::stderr::{QueuedStderr, is_queued};
 use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -20,9 +21,36 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Standard error, for every error, warning and prompt.
-pub(crate) fn stderr() -> impl Write {
-    TextWriter(io::stderr().lock())
+/// Standard error, for every error, warning and prompt. In a node or another service, it never waits.
+pub(crate) fn stderr() -> Box<dyn Write> {
+    match is_queued() {
+        true => Box::new(queued_message()),
+        false => Box::new(TextWriter(io::stderr().lock())),
+    }
+}
+
+/// One message for the queue of standard error, which gets it when the writer is dropped.
+pub(crate) fn queued_message() -> impl Write {
+    TextWriter(QueuedMessage(Vec::new()))
+}
+
+/// Collects the pieces of a message, so that the queue keeps or drops it as a whole.
+struct QueuedMessage(Vec<u8>);
+
+impl Write for QueuedMessage {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        QueuedStderr.write_all(&std::mem::take(&mut self.0))
+    }
+}
+
+impl Drop for QueuedMessage {
+    fn drop(&mut self) {
+        let _ = self.flush();
+    }
 }
 
 /// Standard output, for tables and sentences. Also escapes in a pipe, which may end in a pager.

@@ -6,17 +6,21 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use conclave_client::Client;
 use conclave_input::{Input, Limit, decode_text};
+use conclave_neighbour::Neighbour;
 use conclave_pki::domain::DomainId;
 
 use crate::error::CliError;
+use crate::service;
 
 /// Each recovery adds about 50 bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;
 const FILE: Limit = Limit::new("a recovery file", FILE_BYTES_MAX);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Gives `client` the time from the file, and appends each higher time. Creates a missing file.
 pub(crate) fn attach(
@@ -29,17 +33,13 @@ pub(crate) fn attach(
         CliError::Usage(message.to_owned())
     })?;
     let failed = |source| CliError::File { verb: "open", path: path.to_owned(), source };
-    let file = OpenOptions::new().read(true).append(true).create(true).open(path);
-    let file = file.map_err(failed)?;
-    let seen_ms = read_open(path, &file, domain)?;
-    let shown = path.display().to_string();
+    let seen_ms = read_open(path, &open(path).map_err(failed)?, domain)?;
+    let path = path.to_owned();
     client.remember_recovery_time(seen_ms, move |ms| {
-        if let Err(error) = append(&file, domain, ms) {
-            // A failure of stderr cannot be reported anywhere.
-            let _ = writeln!(
-                crate::output::stderr(),
-                "warning: cannot write {shown} ({error}), so a later run may use the old group"
-            );
+        if service::has_begun() {
+            tokio::spawn(append_in_background(path.clone(), domain, ms));
+        } else if let Err(error) = append(&path, domain, ms) {
+            warn_of_failure(&path, &error);
         }
     });
     Ok(())
@@ -64,9 +64,41 @@ fn read_open(path: &Path, file: &File, domain: DomainId) -> Result<u64, CliError
     })
 }
 
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).append(true).create(true).open(path)
+}
+
+/// Tries until it succeeds. A service has the time in its memory, so no call needs to wait.
+async fn append_in_background(path: PathBuf, domain: DomainId, recovery_ms: u64) {
+    let neighbour = Neighbour::new(format!("the recovery file {}", path.display()));
+    let mut has_warned = false;
+    loop {
+        let file = path.clone();
+        let appended = neighbour.call(move || append(&file, domain, recovery_ms)).await;
+        let Err(error) = appended.map_err(io::Error::from).flatten() else { return };
+        if !std::mem::replace(&mut has_warned, true) {
+            warn_of_failure(&path, &error);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn warn_of_failure(path: &Path, error: &io::Error) {
+    let path = path.display();
+    // A failure of stderr cannot be reported anywhere.
+    let _ = writeln!(
+        crate::output::stderr(),
+        "warning: cannot write {path} ({error}), so a later run may use the old group"
+    );
+}
+
 /// The line break comes first too, because an editor may have dropped the last line break.
-fn append(mut file: &File, domain: DomainId, recovery_ms: u64) -> io::Result<()> {
-    file.write_all(format!("\n{domain} {recovery_ms}\n").as_bytes())?;
+fn append(path: &Path, domain: DomainId, recovery_ms: u64) -> io::Result<()> {
+    let mut file = open(path)?;
+    // An earlier attempt may have failed only in its sync, and retries must not fill the file.
+    if !read_open(path, &file, domain).is_ok_and(|saved_ms| saved_ms >= recovery_ms) {
+        file.write_all(format!("\n{domain} {recovery_ms}\n").as_bytes())?;
+    }
     file.sync_data()
 }
 

@@ -4,7 +4,7 @@
 //! their requests anyway, so the agent verifies the signatures with a key from a private file. The
 //! cluster does not know this key.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use conclave_aws::AwsError;
 use conclave_aws::sigv4::{ScopedKey, Signature};
@@ -18,7 +18,8 @@ use hyper::http::request::Parts;
 use parking_lot::RwLock;
 
 use crate::error::SetupError;
-use crate::private_file;
+use crate::followed_file::FileRole;
+use crate::private_file::{self, PrivateFile};
 
 /// The id of the agent's key. The agent refuses files with other ids, so that it never takes over
 /// a file with credentials for AWS or for the cluster.
@@ -28,6 +29,18 @@ const SECRET_CHARS_MIN: usize = 32;
 const SCOPED_KEYS_MAX: usize = 16;
 const FILE_BYTES_MAX: usize = 1 << 20;
 const FILE: Limit = Limit::new("a file with credentials", FILE_BYTES_MAX);
+
+/// The key outlives its file, which an operator may have moved to the application.
+pub(super) const CREDENTIALS: PrivateFile<LocalAccessKey> = PrivateFile {
+    role: FileRole {
+        protocol: "aws",
+        without: "refusing all requests",
+        kept_as: Some("access key"),
+        inspect: |_| None,
+    },
+    render: |secret| credentials_file(ID, secret),
+    load: LocalAccessKey::load,
+};
 
 /// The key that signs the requests to the port.
 pub struct LocalAccessKey {
@@ -40,7 +53,16 @@ impl LocalAccessKey {
     /// Reads the key, or generates the key on the first start. Clients therefore keep working
     /// across restarts of the agent.
     pub fn load_or_create(path: &Path) -> Result<Self, SetupError> {
-        private_file::create_if_missing(path, |secret| credentials_file(ID, secret))?;
+        private_file::create_if_missing(path, CREDENTIALS.render)?;
+        Self::load(path)
+    }
+
+    /// The problems that a start would warn of.
+    pub async fn check(path: PathBuf) -> Vec<String> {
+        CREDENTIALS.check(path).await
+    }
+
+    fn load(path: &Path) -> Result<Self, SetupError> {
         Ok(Self { secret: read_secret(path)?, scoped_keys: RwLock::default() })
     }
 

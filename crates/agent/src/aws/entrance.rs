@@ -10,8 +10,9 @@ use hyper::StatusCode;
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::request::Parts;
 
-use super::credentials::LocalAccessKey;
+use super::credentials::{CREDENTIALS, LocalAccessKey};
 use crate::error::SetupError;
+use crate::followed_file::FollowedFile;
 use crate::net::{Listener, ReservedPort};
 
 /// An open port or socket. The constructors are the only combinations of listener and admission.
@@ -27,12 +28,16 @@ impl Entrance {
     }
 
     /// Opens a Unix socket for the users that may write to the socket.
-    pub fn on_socket(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
-        Ok(Self { listener: Listener::on_socket(path, allow_group)?, admission: Admission::Kernel })
+    pub async fn on_socket(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+        Ok(Self {
+            listener: Listener::on_socket(path, allow_group).await?,
+            admission: Admission::Kernel,
+        })
     }
 
-    /// Opens a port for the holders of `key`.
-    pub async fn with_key(port: ReservedPort, key: LocalAccessKey) -> Result<Self, SetupError> {
+    /// Opens a port for the holders of the key in the credentials file. Creates a missing file first.
+    pub async fn with_key(port: ReservedPort, credentials: PathBuf) -> Result<Self, SetupError> {
+        let key = Box::new(CREDENTIALS.open(credentials).await);
         let (listener, valid_from_ms) = port.open_for_signatures().await?;
         Ok(Self { listener, admission: Admission::Signature { key, valid_from_ms } })
     }
@@ -49,7 +54,7 @@ pub(super) enum Admission {
     /// The kernel has checked the permissions of the Unix socket.
     Kernel,
     /// The request has a signature by `key`, not older than the Unix time `valid_from_ms`.
-    Signature { key: LocalAccessKey, valid_from_ms: u64 },
+    Signature { key: Box<FollowedFile<LocalAccessKey>>, valid_from_ms: u64 },
     /// Any credentials pass, but no request of a web page.
     AnyLocalProgram,
 }
@@ -58,10 +63,26 @@ impl Admission {
     pub(super) fn check(&self, head: &Parts, request: &AwsRequest) -> Result<(), AwsError> {
         match self {
             Self::Kernel => Ok(()),
-            Self::Signature { key, valid_from_ms } => key.verify(head, request, *valid_from_ms),
+            Self::Signature { key, valid_from_ms } => {
+                key.content().ok_or_else(lacks_key)?.verify(head, request, *valid_from_ms)
+            }
             Self::AnyLocalProgram => refuse_web_pages(head),
         }
     }
+
+    /// Never returns.
+    pub(super) async fn reload_forever(&self, log: &dyn Fn(&str)) {
+        match self {
+            Self::Signature { key, .. } => key.follow(log).await,
+            Self::Kernel | Self::AnyLocalProgram => std::future::pending().await,
+        }
+    }
+}
+
+fn lacks_key() -> AwsError {
+    let message = "the agent cannot use its credentials file; see the agent's log";
+    let error = AwsError::refusal(Exception::Unspecified.name(), message);
+    AwsError { status: StatusCode::SERVICE_UNAVAILABLE, ..error }
 }
 
 /// A browser sends `Origin` with every POST. After DNS rebinding, a page also has its own name in

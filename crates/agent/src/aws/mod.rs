@@ -8,6 +8,8 @@ mod entrance;
 mod forward;
 mod routes;
 
+use std::sync::Arc;
+
 pub use self::credentials::{ID as ACCESS_KEY_ID, LocalAccessKey, credentials_file};
 pub use self::entrance::Entrance;
 use self::forward::Forwarder;
@@ -21,5 +23,9 @@ pub async fn serve(
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
-    serve_http(listener, Forwarder { routes, admission }.into(), log, stop).await;
+    let forwarder = Arc::new(Forwarder { routes, admission });
+    tokio::select! {
+        () = serve_http(listener, Arc::clone(&forwarder), log, stop) => {}
+        () = forwarder.admission.reload_forever(log) => {}
+    }
 }

@@ -10,7 +10,6 @@ use super::parent::Parent;
 use super::wire::codes::Operation;
 use super::wire::{Failure, Item, Reason, Request, Response, Version};
 use crate::cluster::Cluster;
-use crate::error::SetupError;
 
 /// Answers KMIP requests with the stored keys of one parent.
 pub struct Engine {
@@ -31,10 +30,14 @@ impl Engine {
         Self { parent: Parent::new(cluster, parent) }
     }
 
-    /// Fails for a parent that is missing or unsuitable. One that is disabled, forbidden or out of
-    /// reach only yields a line for the log, because the agent's other protocols must not depend on it.
-    pub async fn check_parent(&self) -> Result<Vec<String>, SetupError> {
+    /// Why the parent cannot be used now, if so. The first success also fixes the key of an alias.
+    pub async fn check_parent(&self) -> Option<String> {
         self.parent.check().await
+    }
+
+    /// A warning, if an alias names the parent.
+    pub fn alias_warning(&self) -> Option<String> {
+        self.parent.alias_warning()
     }
 
     /// Answers any bytes with a response, in the version of the request if it has one.

@@ -12,7 +12,6 @@ use zeroize::Zeroizing;
 
 use super::wire::{Failure, Reason};
 use crate::cluster::{CallError, Cluster};
-use crate::error::SetupError;
 
 /// The key whose stored keys the agent serves.
 pub(super) struct Parent {
@@ -43,26 +42,21 @@ impl Parent {
         Self { cluster, name, arn: OnceLock::new() }
     }
 
-    /// Fails if the operator has to name another key, and otherwise returns the warnings.
-    pub(super) async fn check(&self) -> Result<Vec<String>, SetupError> {
+    pub(super) async fn check(&self) -> Option<String> {
         let name = &self.name;
-        let mut warnings = Vec::new();
-        match self.probe().await {
-            Ok(()) => {}
-            Err(error) if error.is_mistake() => {
-                return Err(SetupError::Invalid(format!("cannot serve KMIP with {name}: {error}")));
-            }
-            Err(error) => warnings.push(format!(
-                "warning: kmip: calls may fail, because {name} cannot be used now: {error}"
-            )),
-        }
-        if self.is_alias() {
-            let arn = self.arn.get().map_or("its id", String::as_str);
-            warnings.push(format!(
-                "warning: kmip: if {name} moves, a restarted agent finds no stored key; name the parent by {arn}"
-            ));
-        }
-        Ok(warnings)
+        let error = self.probe().await.err()?;
+        Some(match error.is_mistake() {
+            true => format!("cannot serve KMIP with {name}: {error}"),
+            false => format!("kmip: calls may fail, because {name} cannot be used now: {error}"),
+        })
+    }
+
+    pub(super) fn alias_warning(&self) -> Option<String> {
+        let name = &self.name;
+        let arn = self.arn.get().map_or("its id", String::as_str);
+        self.is_alias().then(|| {
+            format!("kmip: if {name} moves, a restarted agent finds no stored key; name the parent by {arn}")
+        })
     }
 
     /// Changes nothing, and needs no right beyond those of KMIP's operations.

@@ -9,7 +9,7 @@ mod provider;
 mod refusals;
 pub mod v2;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use conclave_transport::{accept_until, drain};
 use futures::FutureExt;
@@ -35,7 +35,13 @@ pub struct Socket(Listener);
 
 impl Socket {
     /// Creates the socket with mode 600, or 660.
-    pub fn open(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+    pub async fn open(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+        Self::require_file(&path)?;
+        Listener::on_socket(path, allow_group).await.map(Self)
+    }
+
+    /// Refuses a path that the API server would not take for a file.
+    pub fn require_file(path: &Path) -> Result<(), SetupError> {
         // Kubernetes reads the endpoint `unix:///@NAME` as an abstract socket.
         if path.to_string_lossy().trim_start_matches('/').starts_with('@') {
             return Err(SetupError::Invalid(format!(
@@ -43,7 +49,7 @@ impl Socket {
                 path.display()
             )));
         }
-        Listener::on_socket(path, allow_group).map(Self)
+        Ok(())
     }
 
     /// The `endpoint` of the EncryptionConfiguration.

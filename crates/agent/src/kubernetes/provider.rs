@@ -63,6 +63,15 @@ impl Provider {
         }
     }
 
+    /// Why the key cannot be used now, if so.
+    pub async fn check(&self) -> Option<String> {
+        self.check_round_trip().await.err().map(|error| self.describe_failure(&error))
+    }
+
+    fn describe_failure(&self, error: &CallError) -> String {
+        format!("kubernetes cannot use the key {}: {error}", self.key.0)
+    }
+
     /// Reports each change of the key's health or of the key id.
     pub(super) fn subscribe(&self) -> watch::Receiver<KeyReport> {
         self.report.subscribe()
@@ -85,10 +94,7 @@ impl Provider {
             Ok(header) => (self.check_interval, KeyReport::Usable { key_id: key_id(*header) }),
             Err(error) => (
                 self.check_interval.min(FAILURE_LIFETIME),
-                KeyReport::Failing(format!(
-                    "warning: kubernetes cannot use the key {}: {error}",
-                    self.key.0
-                )),
+                KeyReport::Failing(format!("warning: {}", self.describe_failure(error))),
             ),
         };
         if *self.report.borrow() != report {

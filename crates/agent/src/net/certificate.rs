@@ -1,13 +1,45 @@
 //! The certificate of a port with TLS.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use conclave_input::time::now_ms;
 use conclave_pki::ServerCertificate;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::server::ResolvesServerCertUsingSni;
 
 use crate::error::SetupError;
+use crate::followed_file::{FileRole, FollowedFile};
 
-pub(crate) fn load_certificate(cert: &Path, key: &Path) -> Result<ServerCertificate, SetupError> {
+/// The last usable pair stays, because people replace the two files one by one.
+pub(crate) async fn open_certificate(
+    protocol: &'static str,
+    cert: PathBuf,
+    key: PathBuf,
+) -> FollowedFile<ServerCertificate> {
+    let role = FileRole {
+        protocol,
+        without: "refusing all connections",
+        kept_as: Some("certificate"),
+        inspect: describe_expiry,
+    };
+    // Blocking: a followed file runs its loader on a neighbour's thread.
+    let file = FollowedFile::new(cert, role, move |cert| load_certificate(cert, &key));
+    file.loaded().await
+}
+
+/// The TLS of a port that has no certificate yet. Every handshake fails.
+pub(crate) fn refusing_config() -> Arc<ServerConfig> {
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has cipher suites for both versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+    Arc::new(config)
+}
+
+fn load_certificate(cert: &Path, key: &Path) -> Result<ServerCertificate, SetupError> {
     ServerCertificate::load(cert, key).map_err(|error| {
         SetupError::Invalid(format!(
             "cannot serve TLS with {} and {}: {error}",
@@ -18,8 +50,12 @@ pub(crate) fn load_certificate(cert: &Path, key: &Path) -> Result<ServerCertific
 }
 
 /// The words for a warning, if the certificate should be replaced.
-pub(crate) fn describe_expiry(certificate: &ServerCertificate) -> Option<&'static str> {
+fn describe_expiry(certificate: &ServerCertificate) -> Option<&'static str> {
     let now = (now_ms() / 1000).cast_signed();
-    let state = if now > certificate.expiry.not_after { "has expired" } else { "expires soon" };
+    let state = if now > certificate.expiry.not_after {
+        "has expired; replace it"
+    } else {
+        "expires soon; replace it"
+    };
     (now > certificate.expiry.renew_after).then_some(state)
 }

@@ -2,14 +2,16 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use conclave_transport::{Accept, ByteStream};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::socket_file::{SocketFile, SocketReport};
+use super::socket_file::{SocketFile, SocketReport, require_no_other_file};
 use crate::error::SetupError;
+use crate::followed_file::use_file;
+use crate::private_file::check_creatable;
 
 pub(crate) enum Listener {
     Port(TcpListener, SocketAddr),
@@ -17,12 +19,12 @@ pub(crate) enum Listener {
 }
 
 impl Listener {
-    pub(crate) fn on_socket(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+    pub(crate) async fn on_socket(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
         if path.starts_with("unix:") {
             let problem = format!("give the socket {} as a path, without unix://", path.display());
             return Err(SetupError::Invalid(problem));
         }
-        SocketFile::create(path, if allow_group { 0o660 } else { 0o600 }).map(Self::Socket)
+        SocketFile::create(path, if allow_group { 0o660 } else { 0o600 }).await.map(Self::Socket)
     }
 
     pub(crate) fn endpoint(&self) -> String {
@@ -48,4 +50,9 @@ impl Accept for Listener {
             Self::Socket(socket) => Ok(Box::new(socket.accept().await?)),
         }
     }
+}
+
+/// Fails unless this user could create a socket at `path`, once a running agent has ended.
+pub async fn check_socket(path: &Path) -> Result<(), SetupError> {
+    use_file(path, |path| check_creatable(path).and_then(|()| require_no_other_file(path))).await
 }

@@ -8,8 +8,9 @@ mod socket_file;
 
 pub(crate) use conclave_transport::HttpHandler;
 
-pub(crate) use self::certificate::{describe_expiry, load_certificate};
+pub(crate) use self::certificate::{open_certificate, refusing_config};
 pub(crate) use self::connections::serve_http;
 pub(crate) use self::listener::Listener;
-pub use self::port::ReservedPort;
+pub use self::listener::check_socket;
+pub use self::port::{ReservedPort, check_port};
 pub(crate) use self::socket_file::SocketReport;

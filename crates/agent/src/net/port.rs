@@ -70,6 +70,13 @@ impl ReservedPort {
     }
 }
 
+/// Fails unless this machine has the IP address. Leaves the port to a running agent.
+pub fn check_port(address: SocketAddr) -> Result<(), SetupError> {
+    let mut any_port = address;
+    any_port.set_port(0);
+    std::net::TcpListener::bind(any_port).map(drop).map_err(|error| listen_error(address, &error))
+}
+
 /// Returns the start of that second, in Unix milliseconds.
 async fn wait_for_second_after(time_ms: u64) -> u64 {
     let second_ms = (time_ms + 1).next_multiple_of(1000);
@@ -82,6 +89,11 @@ async fn wait_for_second_after(time_ms: u64) -> u64 {
 fn listen_error(address: SocketAddr, error: &io::Error) -> SetupError {
     let advice = match error.kind() {
         io::ErrorKind::AddrInUse => "stop the program that has the port, or choose another port",
+        io::ErrorKind::AddrNotAvailable => {
+            return SetupError::Unavailable(format!(
+                "cannot listen on {address}: {error}; give an address of this machine"
+            ));
+        }
         _ => "choose another port",
     };
     SetupError::Invalid(format!("cannot listen on {address}: {error}; {advice}"))

@@ -34,8 +34,8 @@ pub struct Socket(Listener);
 
 impl Socket {
     /// Creates the socket with mode 600, or 660.
-    pub fn open(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
-        Listener::on_socket(path, allow_group).map(Self)
+    pub async fn open(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+        Listener::on_socket(path, allow_group).await.map(Self)
     }
 
     /// The socket's path, as a URL.
@@ -47,11 +47,10 @@ impl Socket {
 /// Serves until `stop` completes, and then waits for the running requests.
 pub async fn serve(
     socket: Socket,
-    tokens: Tokens,
+    tokens: Arc<Tokens>,
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
-    let tokens = Arc::new(tokens);
     let (warnings, received) = mpsc::channel(WARNINGS_MAX);
     let mut reports = socket.0.subscribe();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX.into()));
@@ -81,7 +80,12 @@ pub async fn serve(
         }
     };
     let logging = async {
-        tokio::join!(follow_keys(&tokens, log), log_warnings(received, log), reporting);
+        tokio::join!(
+            follow_keys(&tokens, log),
+            tokens.follow_chains(log),
+            log_warnings(received, log),
+            reporting
+        );
     };
     tokio::select! {
         biased;

@@ -1,5 +1,6 @@
 //! The served keys: their lookup in the cluster, and the requests of the library.
 
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use conclave_kms::Exception;
@@ -17,6 +18,15 @@ use super::objects::describe_token;
 use super::public_key::PublicKey;
 use crate::cluster::{CallError, Cluster};
 use crate::error::SetupError;
+use crate::followed_file::{FileRole, FollowedFile};
+
+/// Most programs need only the key, so a token does not depend on its chain.
+const CHAIN: FileRole<Vec<Certificate>> = FileRole {
+    protocol: "pkcs11",
+    without: "a token has no certificates",
+    kept_as: Some("chain"),
+    inspect: |_| None,
+};
 
 /// The tokens of an agent.
 pub struct Tokens {
@@ -26,16 +36,16 @@ pub struct Tokens {
 
 struct ServedKey {
     option: KeyOption,
-    chain: Vec<Certificate>,
+    chain: Option<FollowedFile<Vec<Certificate>>>,
     /// Set by the first successful lookup, and never changed, so a token keeps its key.
-    loaded: OnceLock<LoadedKey>,
-    /// The result of the last lookup, as a line for the log.
-    status: Mutex<String>,
+    loaded: Arc<OnceLock<LoadedKey>>,
+    /// Why the last lookup has failed.
+    problem: Mutex<Option<String>>,
 }
 
 struct LoadedKey {
     public: PublicKey,
-    token: Token,
+    name: TokenName,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -46,22 +56,14 @@ enum LookupError {
     NoPublicKey,
     #[error("no mechanism fits {0}; give an RSA key, or an ECC key with the usage SIGN_VERIFY")]
     Unsuitable(String),
-    #[error(
-        "the first certificate of the chain is for another public key; put the key's own first"
-    )]
-    ForeignChain,
     #[error("the name now leads to another key, {0}; to use it, restart the agent and the program")]
     Moved(String),
 }
 
 impl Tokens {
-    /// Reads the chains, and looks up each key. Fails for a mistake in `options`. A key that is
-    /// disabled, forbidden or out of reach only lacks its token for now, because the agent's other
-    /// keys and protocols must not depend on it.
-    pub async fn open(
-        cluster: Arc<dyn Cluster>,
-        options: Vec<KeyOption>,
-    ) -> Result<Self, SetupError> {
+    /// Fails only for `options` that no state of the cluster or of the files could make right.
+    /// There is no token before [`Self::load_missing`].
+    pub fn new(cluster: Arc<dyn Cluster>, options: Vec<KeyOption>) -> Result<Self, SetupError> {
         if options.len() > TOKENS_MAX {
             return Err(SetupError::Invalid(format!(
                 "an agent serves at most {TOKENS_MAX} keys through PKCS#11; start a second agent"
@@ -75,27 +77,35 @@ impl Tokens {
                     other.option.key, option.key, option.label
                 )));
             }
-            let chain = option.chain.as_deref().map(read_chain).transpose()?.unwrap_or_default();
-            keys.push(ServedKey {
-                option,
-                chain,
-                loaded: OnceLock::new(),
-                status: Mutex::default(),
-            });
-        }
-        let results = join_all(keys.iter().map(|key| key.refresh(&*cluster))).await;
-        for (key, result) in keys.iter().zip(results) {
-            if let Some(error) = result.err().filter(LookupError::is_mistake) {
-                let name = &key.option.key;
-                return Err(SetupError::Invalid(format!("cannot serve {name}: {error}")));
-            }
+            keys.push(ServedKey::new(option));
         }
         Ok(Self { cluster, keys })
     }
 
     /// One line for each key: its URI, or a warning.
     pub fn statuses(&self) -> Vec<String> {
-        self.keys.iter().map(|key| key.status.lock().clone()).collect()
+        let status = |key: &ServedKey| match &*key.problem.lock() {
+            Some(problem) => format!("warning: {problem}"),
+            None => format!("pkcs11: {} is {}", key.option.label, key.option.uri()),
+        };
+        self.keys.iter().map(status).collect()
+    }
+
+    /// Looks up the keys and reads the chains. Returns the problems that a start would warn of.
+    pub async fn check(&self) -> Vec<String> {
+        self.load_missing().await;
+        self.load_chains().await;
+        let of_keys = self.keys.iter().filter_map(|key| key.problem.lock().clone());
+        of_keys.chain(self.chains().flat_map(FollowedFile::problems)).collect()
+    }
+
+    /// Reads the files with the certificates.
+    pub async fn load_chains(&self) {
+        join_all(self.chains().map(FollowedFile::reload)).await;
+    }
+
+    pub(super) async fn follow_chains(&self, log: &dyn Fn(&str)) {
+        join_all(self.chains().map(|chain| chain.follow(log))).await;
     }
 
     /// Looks up the keys that have no token yet.
@@ -112,7 +122,9 @@ impl Tokens {
     pub async fn execute(&self, message: &[u8]) -> Result<Response, Failure> {
         let (name, mechanism, data) = match Request::decode(message)? {
             Request::Describe => {
-                return Ok(Response::Tokens(self.loaded().map(|key| key.token.clone()).collect()));
+                return Ok(Response::Tokens(
+                    self.keys.iter().filter_map(ServedKey::token).collect(),
+                ));
             }
             Request::Perform { token, mechanism, data } => (token, mechanism, data),
         };
@@ -130,14 +142,14 @@ impl Tokens {
         join_all(due.map(|key| key.refresh(&*self.cluster))).await;
     }
 
-    fn loaded(&self) -> impl Iterator<Item = &LoadedKey> {
-        self.keys.iter().filter_map(|key| key.loaded.get())
+    fn chains(&self) -> impl Iterator<Item = &FollowedFile<Vec<Certificate>>> {
+        self.keys.iter().filter_map(|key| key.chain.as_ref())
     }
 
     fn find(&self, name: &TokenName) -> Result<&LoadedKey, Failure> {
         let served = self.keys.iter().find(|key| key.option.label == name.label);
         match served.map(|key| key.loaded.get()) {
-            Some(Some(key)) if key.token.name == *name => Ok(key),
+            Some(Some(key)) if key.name == *name => Ok(key),
             Some(None) => Err(Failure::new(
                 CKR_DEVICE_ERROR,
                 format!("cannot use {} before its lookup succeeds; see above", name.label),
@@ -154,21 +166,39 @@ impl Tokens {
 }
 
 impl ServedKey {
-    /// Looks up the key, and records the result in the status.
-    async fn refresh(&self, cluster: &dyn Cluster) -> Result<(), LookupError> {
+    fn new(option: KeyOption) -> Self {
+        let loaded = Arc::new(OnceLock::new());
+        let key = Arc::clone(&loaded);
+        // Blocking: a followed file runs its loader on a neighbour's thread.
+        let chain = option
+            .chain
+            .clone()
+            .map(|path| FollowedFile::new(path, CHAIN, move |path| read_chain_of(key.get(), path)));
+        let problem = format!("pkcs11: {} has no token yet: no node has answered", option.label);
+        Self { option, chain, loaded, problem: Mutex::new(Some(problem)) }
+    }
+
+    fn token(&self) -> Option<Token> {
+        let key = self.loaded.get()?;
+        let chain = self.chain.as_ref().and_then(FollowedFile::content);
+        // The chain may have been read before the key was known.
+        let chain = chain.filter(|chain| key.owns(chain)).unwrap_or_default();
+        describe_token(&self.option.label, &key.public, &chain)
+    }
+
+    /// Looks up the key, and records any problem.
+    async fn refresh(&self, cluster: &dyn Cluster) {
         let result = self.look_up(cluster).await;
         let label = &self.option.label;
-        let status = match (&result, self.loaded.get()) {
-            (Ok(()), _) => format!("pkcs11: {label} is {}", self.option.uri()),
-            (Err(error), None) => format!("warning: pkcs11: {label} has no token yet: {error}"),
+        *self.problem.lock() = match (result, self.loaded.get()) {
+            (Ok(()), _) => None,
+            (Err(error), None) => Some(format!("pkcs11: {label} has no token yet: {error}")),
             // An outage says nothing about the alias, and has its own warnings.
-            (Err(LookupError::Call(CallError::Unavailable(_))), Some(_)) => return Ok(()),
+            (Err(LookupError::Call(CallError::Unavailable(_))), Some(_)) => return,
             (Err(error), Some(key)) => {
-                format!("warning: pkcs11: {label} stays {}, but: {error}", key.public.arn)
+                Some(format!("pkcs11: {label} stays {}, but: {error}", key.public.arn))
             }
         };
-        *self.status.lock() = status;
-        result
     }
 
     async fn look_up(&self, cluster: &dyn Cluster) -> Result<(), LookupError> {
@@ -187,22 +217,27 @@ impl ServedKey {
         let unsuitable =
             || LookupError::Unsuitable(format!("{} for {}", response.key_spec, response.key_usage));
         let public = PublicKey::parse(&response).ok_or_else(unsuitable)?;
-        if self.chain.first().is_some_and(|certificate| certificate.spki != public.spki) {
-            return Err(LookupError::ForeignChain);
-        }
-        let token = describe_token(&self.option.label, &public, &self.chain);
-        let token = token.ok_or_else(CallError::malformed)?;
-        self.loaded.get_or_init(|| LoadedKey { public, token });
+        let token = describe_token(&self.option.label, &public, &[]);
+        let name = token.ok_or_else(CallError::malformed)?.name;
+        self.loaded.get_or_init(|| LoadedKey { public, name });
         Ok(())
     }
 }
 
-impl LookupError {
-    /// Whether the operator has to change the agent's flags.
-    fn is_mistake(&self) -> bool {
-        match self {
-            Self::Call(error) => error.is_wrong_key(),
-            Self::NoPublicKey | Self::Unsuitable(_) | Self::ForeignChain | Self::Moved(_) => true,
-        }
+impl LoadedKey {
+    fn owns(&self, chain: &[Certificate]) -> bool {
+        chain.first().is_some_and(|certificate| certificate.spki == self.public.spki)
     }
+}
+
+/// `key` is `None` until its lookup succeeds.
+fn read_chain_of(key: Option<&LoadedKey>, path: &Path) -> Result<Vec<Certificate>, SetupError> {
+    let chain = read_chain(path)?;
+    if key.is_some_and(|key| !key.owns(&chain)) {
+        return Err(SetupError::Invalid(format!(
+            "the first certificate of {} is for another public key; put the key's own first",
+            path.display()
+        )));
+    }
+    Ok(chain)
 }

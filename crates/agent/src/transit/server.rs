@@ -4,28 +4,26 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use conclave_pki::ServerCertificate;
+use futures::future::OptionFuture;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request, Response, StatusCode};
-use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use super::body::{BodyBudget, Reservation, discard};
 use super::engine::Engine;
-use super::token::Token;
+use super::token::{TOKEN, Token};
 use super::wire::{Reply, Result, TransitError, invalid};
 use crate::error::SetupError;
+use crate::followed_file::FollowedFile;
 use crate::net::{
-    HttpHandler, Listener, ReservedPort, describe_expiry, load_certificate, serve_http,
+    HttpHandler, Listener, ReservedPort, check_port, check_socket, open_certificate,
+    refusing_config, serve_http,
 };
-use crate::private_file;
-
-const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Where the agent listens.
 #[expect(missing_docs, reason = "the variants describe their fields")]
@@ -39,9 +37,20 @@ pub enum Address {
 }
 
 impl Address {
-    fn load_certificate(&self) -> Result<Option<ServerCertificate>, SetupError> {
-        let Self::Tls { cert, key, .. } = self else { return Ok(None) };
-        load_certificate(cert, key).map(Some)
+    async fn open_certificate(&self) -> Option<FollowedFile<ServerCertificate>> {
+        let Self::Tls { cert, key, .. } = self else { return None };
+        Some(open_certificate("transit", cert.clone(), key.clone()).await)
+    }
+
+    fn require_privacy(&self) -> Result<(), SetupError> {
+        if let Self::Loopback(address) = self
+            && !address.ip().is_loopback()
+        {
+            return Err(SetupError::Invalid(format!(
+                "on {address}, tokens and plaintexts would cross the network in clear; give a loopback address, or TLS with --transit-tls-cert and --transit-tls-key"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -53,33 +62,37 @@ pub struct Entrance {
 
 impl Entrance {
     /// Creates a missing token file before the listener opens, because scripts wait for the listener.
-    pub fn open(address: Address, token_file: PathBuf) -> Result<Self, SetupError> {
-        if let Address::Loopback(address) = address
-            && !address.ip().is_loopback()
-        {
-            return Err(SetupError::Invalid(format!(
-                "on {address}, tokens and plaintexts would cross the network in clear; give a loopback address, or TLS with --transit-tls-cert and --transit-tls-key"
-            )));
-        }
-        let certificate = watch::Sender::new(address.load_certificate()?);
-        private_file::create_if_missing(&token_file, |secret| format!("{secret}\n"))?;
-        let token = watch::Sender::new(Some(Token::load(&token_file)?));
-        let listener = match &address {
+    pub async fn open(address: &Address, token_file: PathBuf) -> Result<Self, SetupError> {
+        address.require_privacy()?;
+        let (certificate, token) = tokio::join!(address.open_certificate(), TOKEN.open(token_file));
+        let listener = match address {
             Address::Loopback(address) | Address::Tls { address, .. } => {
                 ReservedPort::reserve(*address)?.open()?
             }
             Address::Socket { path, allow_group } => {
-                Listener::on_socket(path.clone(), *allow_group)?
+                Listener::on_socket(path.clone(), *allow_group).await?
             }
         };
-        Ok(Self { listener, credentials: Credentials { address, token_file, token, certificate } })
+        Ok(Self { listener, credentials: Credentials { token, certificate } })
+    }
+
+    /// The problems that a start would meet.
+    pub async fn check(address: &Address, token_file: PathBuf) -> Vec<String> {
+        let mut problems = TOKEN.check(token_file).await;
+        problems.extend(address.open_certificate().await.iter().flat_map(FollowedFile::problems));
+        let listener = match address {
+            Address::Loopback(address) | Address::Tls { address, .. } => check_port(*address),
+            Address::Socket { path, .. } => check_socket(path).await,
+        };
+        problems.extend(address.require_privacy().and(listener).err().map(|it| it.to_string()));
+        problems
     }
 
     /// The value for `VAULT_ADDR`.
     pub fn endpoint(&self) -> String {
-        match self.credentials.address {
-            Address::Tls { .. } => self.listener.endpoint().replacen("http", "https", 1),
-            _ => self.listener.endpoint(),
+        match self.credentials.certificate {
+            Some(_) => self.listener.endpoint().replacen("http", "https", 1),
+            None => self.listener.endpoint(),
         }
     }
 }
@@ -100,42 +113,15 @@ pub async fn serve(
 
 /// The token and the certificate, which follow their files.
 struct Credentials {
-    address: Address,
-    token_file: PathBuf,
-    /// `None` while the file is unusable, so deleting the file revokes the token.
-    token: watch::Sender<Option<Token>>,
-    certificate: watch::Sender<Option<ServerCertificate>>,
+    token: FollowedFile<Token>,
+    /// `None` for an address without TLS.
+    certificate: Option<FollowedFile<ServerCertificate>>,
 }
 
 impl Credentials {
     async fn reload_forever(&self, log: &dyn Fn(&str)) {
-        let mut reported = Vec::new();
-        loop {
-            let problems = self.reload();
-            for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
-                log(&format!("warning: transit {problem}"));
-            }
-            reported = problems;
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-        }
-    }
-
-    /// Returns the problems.
-    fn reload(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        let token = Token::load(&self.token_file);
-        problems.extend(token.as_ref().err().map(|error| format!("refuses all requests: {error}")));
-        self.token.send_replace(token.ok());
-        match self.address.load_certificate() {
-            Ok(certificate) => drop(self.certificate.send_replace(certificate)),
-            Err(error) => problems.push(format!("keeps the previous certificate: {error}")),
-        }
-        if let Some(state) = self.certificate.borrow().as_ref().and_then(describe_expiry) {
-            problems.push(format!(
-                "has a certificate that {state}; replace the file of --transit-tls-cert"
-            ));
-        }
-        problems
+        let certificate = self.certificate.as_ref().map(|file| file.follow(log));
+        tokio::join!(self.token.follow(log), OptionFuture::from(certificate));
     }
 }
 
@@ -149,11 +135,9 @@ impl HttpHandler for Handler {
     type Body = Full<Bytes>;
 
     fn tls(&self) -> Option<TlsAcceptor> {
-        self.credentials
-            .certificate
-            .borrow()
-            .as_ref()
-            .map(|certificate| Arc::clone(&certificate.config).into())
+        // `None` means plain HTTP, which an unusable certificate must never cause.
+        let certificate = self.credentials.certificate.as_ref()?.content();
+        Some(certificate.map_or_else(refusing_config, |it| Arc::clone(&it.config)).into())
     }
 
     async fn handle(
@@ -206,12 +190,8 @@ impl Handler {
         body: &mut Incoming,
         is_authenticated: &AtomicBool,
     ) -> Result<(Vec<u8>, Reservation)> {
-        let is_admitted = self
-            .credentials
-            .token
-            .borrow()
-            .as_ref()
-            .is_some_and(|token| token.admits(&head.headers));
+        let is_admitted =
+            self.credentials.token.content().is_some_and(|token| token.admits(&head.headers));
         if !is_admitted {
             return Err(TransitError::new(StatusCode::FORBIDDEN, explain_refusal(head)));
         }

@@ -8,18 +8,31 @@ use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 
 use crate::error::SetupError;
-use crate::private_file;
+use crate::followed_file::FileRole;
+use crate::private_file::{self, PrivateFile};
 
 const TOKEN_CHARS_MIN: usize = 32;
 const TOKEN_CHARS_MAX: usize = 512;
 const FILE_BYTES_MAX: usize = 16 * 1024;
 pub(super) const TOKEN_FILE: Limit = Limit::new("a token file", FILE_BYTES_MAX);
 
+/// Deleting the file revokes the token.
+pub(super) const TOKEN: PrivateFile<Token> = PrivateFile {
+    role: FileRole {
+        protocol: "transit",
+        without: "refusing all requests",
+        kept_as: None,
+        inspect: |_| None,
+    },
+    render: |secret| format!("{secret}\n"),
+    load: Token::load,
+};
+
 /// Holds only a hash, so that a comparison reveals not even the length.
 pub(super) struct Token(Secret);
 
 impl Token {
-    pub(super) fn load(path: &Path) -> Result<Self, SetupError> {
+    fn load(path: &Path) -> Result<Self, SetupError> {
         let text = private_file::read(path, TOKEN_FILE)?;
         let token = text.trim().as_bytes();
         if !(TOKEN_CHARS_MIN..=TOKEN_CHARS_MAX).contains(&token.len())

@@ -43,7 +43,9 @@ fn option(key: &str) -> KeyOption {
 }
 
 async fn open(cluster: Arc<dyn Cluster>) -> Tokens {
-    Tokens::open(cluster, vec![option("alias/ca")]).await.unwrap()
+    let tokens = Tokens::new(cluster, vec![option("alias/ca")]).unwrap();
+    tokens.load_missing().await;
+    tokens
 }
 
 async fn describe(tokens: &Tokens) -> Vec<Token> {
@@ -164,24 +166,43 @@ async fn a_signature_of_another_key_never_reaches_the_program() {
 }
 
 #[tokio::test]
-async fn a_mistake_in_the_flags_keeps_the_agent_from_starting() {
+async fn an_unusable_key_or_chain_fails_the_check_and_disables_only_itself() {
     let cluster = cluster_with_key();
     let with_chain = |file: &str| {
         let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../testing/fuzz/certificates");
         KeyOption::new("alias/ca".to_owned(), Some(dir.join(file))).unwrap()
     };
-    let long = "alias/the-release-key-of-the-first-team";
+    let plain = describe(&open(cluster.clone()).await).await;
+    let with_key = |key: &str| vec![option(key), option("alias/ca")];
     let cases = [
-        (vec![option("alias/missing")], "NotFoundException"),
-        (vec![option(&create_key(&cluster, "", ""))], "give an asymmetric key"),
-        (vec![option(&create_key(&cluster, "ECC_NIST_P256", "KEY_AGREEMENT"))], "no mechanism"),
-        (vec![option(long), option(&format!("{long}-2"))], "would both have the token"),
-        (vec![option("alias/ca"); 65], "at most 64 keys"),
+        (with_key("alias/missing"), "NotFoundException"),
+        (with_key(&create_key(&cluster, "", "")), "give an asymmetric key"),
+        (with_key(&create_key(&cluster, "ECC_NIST_P256", "KEY_AGREEMENT")), "no mechanism"),
         (vec![with_chain("ca.pem")], "for another public key"),
         (vec![with_chain("n1.key")], "is not a chain"),
+        (vec![with_chain("deleted.pem")], "deleted.pem"),
     ];
     for (options, problem) in cases {
-        let error = Tokens::open(cluster.clone(), options).await.err().unwrap().to_string();
+        let tokens = Tokens::new(cluster.clone(), options).unwrap();
+        // As after a start during an outage, the chain is read before its key is known.
+        tokens.load_chains().await;
+        let problems = tokens.check().await;
+        assert!(matches!(&problems[..], [line] if line.contains(problem)), "{problems:?}");
+        assert_eq!(describe(&tokens).await, plain);
+        assert_eq!(sign(&tokens, &plain[0], ECDSA, 32).await, Ok(64));
+    }
+}
+
+#[test]
+fn flags_that_can_never_work_keep_the_agent_from_starting() {
+    let cluster = cluster_with_key();
+    let long = "alias/the-release-key-of-the-first-team";
+    let cases = [
+        (vec![option(long), option(&format!("{long}-2"))], "would both have the token"),
+        (vec![option("alias/ca"); 65], "at most 64 keys"),
+    ];
+    for (options, problem) in cases {
+        let error = Tokens::new(cluster.clone(), options).err().unwrap().to_string();
         assert!(error.contains(problem), "{error}");
     }
 }

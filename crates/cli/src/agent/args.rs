@@ -37,6 +37,10 @@ pub(crate) struct AgentArgs {
     /// Which certificates the agent renews in time, if the domain has an issuing CA.
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = RenewalMode::Auto)]
     pub(super) renew: RenewalMode,
+    /// Only check the files, the keys and the cluster, and fail if any of them is unusable. Safe
+    /// beside a running agent.
+    #[arg(long)]
+    pub(super) check: bool,
 
     /// A Unix socket for kube-apiserver 1.32 or later, with mode 600.
     #[arg(long, value_name = "PATH", group = "address", requires = "kubernetes_key", help_heading = KUBERNETES)]

@@ -1,6 +1,7 @@
 //! The domains of an agent: their clients, health checks and certificates.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use conclave_agent::Cluster;
 use conclave_agent::aws::Routes;
@@ -11,9 +12,11 @@ use futures::future::join_all;
 use crate::app::{ClientOptions, Profiles};
 use crate::error::CliError;
 use crate::tls_files::{
-    Fallback, RenewalPolicy, await_usable, check_record_forever, have_common_file, reload_forever,
+    Fallback, RenewalPolicy, await_usable, check_record_forever, count_users, reload_forever,
     renew_forever,
 };
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The domains of an agent.
 pub(crate) struct Domains {
@@ -44,13 +47,13 @@ impl Domains {
     }
 
     /// Serves each profile under its name. Opens no connection.
-    pub(crate) fn by_region(
+    pub(crate) async fn by_region(
         profiles: &Profiles,
         unsigned_region: Option<&str>,
         options: &ClientOptions<'_>,
     ) -> Result<Self, CliError> {
         let mut list = Vec::new();
-        for (profile, client) in profiles.iter().zip(options.clients_of(profiles)?) {
+        for (profile, client) in profiles.iter().zip(options.clients_of(profiles).await?) {
             let region = Some(profile.name.clone());
             list.push(Domain { region, client: client.balanced(), tls: profile.tls.clone() });
         }
@@ -60,11 +63,12 @@ impl Domains {
     }
 
     /// Lets each domain fall back on its previous pair. `may_renew` is false for `--renew never`.
-    pub(super) fn with_fallbacks(mut self, may_renew: bool) -> Self {
-        let shared: Vec<_> = self.list.iter().map(|domain| self.is_shared(domain)).collect();
+    pub(super) async fn with_fallbacks(mut self, may_renew: bool) -> Self {
+        let shared = join_all(self.list.iter().map(|domain| self.is_shared(domain))).await;
         for (domain, is_shared) in self.list.iter_mut().zip(shared) {
             let files = domain.tls.clone();
-            let fallback = Fallback { files, may_renew: may_renew && !is_shared, is_quiet: false };
+            let may_renew = may_renew && matches!(is_shared, Ok(false));
+            let fallback = Fallback { files, may_renew, is_quiet: false };
             domain.client = fallback.attach(&domain.client);
         }
         self.routes.replace_clients(self.list.iter().map(|domain| domain.client.clone()));
@@ -79,31 +83,75 @@ impl Domains {
         Ok(Arc::new(client.clone()))
     }
 
+    /// Keeps the clients from renewing their certificates, for a check.
+    pub(super) fn without_fallbacks(mut self) -> Self {
+        for domain in &mut self.list {
+            domain.client = domain.client.without_fallback();
+        }
+        self.routes.replace_clients(self.list.iter().map(|domain| domain.client.clone()));
+        self
+    }
+
+    /// A line for each domain that is out of reach, or does not accept the certificate.
+    pub(super) async fn check(&self) -> Vec<String> {
+        let check = async |domain: &Domain| {
+            let error = domain.client.check_certificate().await.err()?;
+            Some(format!("cannot use the cluster{}: {error}", domain.place()))
+        };
+        join_all(self.list.iter().map(check)).await.into_iter().flatten().collect()
+    }
+
     /// Checks the health of the nodes, and reloads and renews the certificates. Never returns.
     pub(crate) async fn maintain(&self, renewal: Option<RenewalPolicy>, log: &dyn Fn(&str)) {
-        for Domain { region, .. } in self.list.iter().filter(|domain| self.is_shared(domain)) {
-            if renewal.is_some_and(|policy| policy.is_demanded) {
-                let name = region.as_deref().unwrap_or_default();
-                log(&format!(
-                    "warning: not renewing the certificate of the profile {name}, because another profile has the same files; give each profile a copy"
-                ));
+        let maintain = async |domain: &Domain| {
+            domain.maintain(self.renewal_of(domain, renewal, log), log).await;
+        };
+        join_all(self.list.iter().map(maintain)).await;
+    }
+
+    /// Returns `renewal`, unless `domain` shares its files. Waits while they hang.
+    async fn renewal_of(
+        &self,
+        domain: &Domain,
+        renewal: Option<RenewalPolicy>,
+        log: &dyn Fn(&str),
+    ) -> Option<RenewalPolicy> {
+        let policy = renewal?;
+        loop {
+            match self.is_shared(domain).await {
+                Ok(false) => return Some(policy),
+                Ok(true) => break,
+                Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         }
-        let maintain =
-            |domain| Domain::maintain(domain, renewal.filter(|_| !self.is_shared(domain)), log);
-        join_all(self.list.iter().map(maintain)).await;
+        if policy.is_demanded {
+            let name = domain.region.as_deref().unwrap_or_default();
+            log(&format!(
+                "warning: not renewing the certificate of the profile {name}, because another profile has the same files; give each profile a copy"
+            ));
+        }
+        None
     }
 
     /// Whether several domains get the certificate of `domain`. Only the renewing domain would
     /// accept a renewed certificate.
-    fn is_shared(&self, domain: &Domain) -> bool {
-        self.list.iter().filter(|other| have_common_file(&other.tls, &domain.tls)).count() > 1
+    async fn is_shared(&self, domain: &Domain) -> Result<bool, CliError> {
+        Ok(count_users(&domain.tls, self.list.iter().map(|other| &other.tls)).await? > 1)
     }
 }
 
 impl Domain {
-    async fn maintain(&self, renewal: Option<RenewalPolicy>, log: &dyn Fn(&str)) {
-        let place = self.region.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+    /// Such as " in eu", for messages.
+    fn place(&self) -> String {
+        self.region.as_ref().map(|name| format!(" in {name}")).unwrap_or_default()
+    }
+
+    async fn maintain(
+        &self,
+        renewal: impl Future<Output = Option<RenewalPolicy>>,
+        log: &dyn Fn(&str),
+    ) {
+        let place = self.place();
         // Without profiles, `App::tls` has checked the files.
         if let Some(name) = &self.region {
             let tls = await_usable(&self.client, &self.tls, name, log).await;
@@ -121,7 +169,7 @@ impl Domain {
             |error| log(&format!("warning: keeping the previous certificate{place}: {error}")),
         );
         let renewing = async {
-            let Some(policy) = renewal else { return };
+            let Some(policy) = renewal.await else { return };
             let log = |line: &str| match &self.region {
                 Some(name) => log(&format!("{line} (profile {name})")),
                 None => log(line),

@@ -1,20 +1,28 @@
 //! `conclave agent`: the arguments and the start. [`conclave_agent`] has the protocols.
+//!
+//! Whatever a running agent survives, its start survives too, as long as any client could be served.
 
 mod args;
 mod domains;
 mod kmip_args;
 mod pkcs11;
+mod protocol;
 
 use std::time::Duration;
 
-use conclave_agent::{ReservedPort, aws, kmip, kubernetes, transit};
+use conclave_agent::SetupError;
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{LocalBoxFuture, join_all};
 use serde_json::json;
 
 pub(crate) use self::args::AgentArgs;
 pub(crate) use self::domains::Domains;
+use self::protocol::Protocol;
+use crate::service::{self, log};
 use crate::{app::App, error::CliError};
+
+/// The pause between the attempts to open a port or a socket.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Serves until SIGTERM or SIGINT.
 pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
@@ -23,45 +31,18 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
             "--allow-group cannot be used with ports alone; leave it out".to_owned(),
         ));
     }
-    let domains = load_domains(app)?.with_fallbacks(args.renew.policy().is_some());
+    if args.check {
+        return check(app, &args).await;
+    }
+    service::begin();
+    let domains = load_domains(app).await?.with_fallbacks(args.renew.policy().is_some()).await;
+    let protocols = Protocol::list(&args, &domains)?;
+    // Blocking: it only reads /proc, and asks whether standard error is a terminal.
     let stop = app.service_stop()?.shared();
-    let log = |line: &str| app.print_note(line);
-    let mut endpoints = Vec::new();
-    let mut servers = Vec::new();
-    if let Some(entrance) = open_aws(&args).await? {
-        endpoints.push((None, entrance.endpoint()));
-        servers
-            .push(aws::serve(entrance, domains.routes.clone(), &log, stop.clone()).boxed_local());
-    }
-    if let Some((path, key)) = args.kubernetes_socket.clone().zip(args.kubernetes_key.clone()) {
-        let interval = Duration::from_secs(args.kubernetes_check_interval);
-        let provider = kubernetes::Provider::new(domains.default_cluster()?, key, interval);
-        let socket = kubernetes::Socket::open(path, args.allow_group)?;
-        endpoints.push((Some("kubernetes"), socket.endpoint()));
-        servers.push(kubernetes::serve(socket, provider, &log, stop.clone()).boxed_local());
-    }
-    if let Some(path) = args.pkcs11.pkcs11_socket.clone() {
-        use conclave_agent::pkcs11::{Socket, Tokens, serve};
-        let keys = args.pkcs11.pkcs11_key.clone();
-        let tokens = Tokens::open(domains.default_cluster()?, keys).await?;
-        let socket = Socket::open(path, args.allow_group)?;
-        endpoints.push((Some("pkcs11"), socket.endpoint()));
-        servers.push(serve(socket, tokens, &log, stop.clone()).boxed_local());
-    }
-    if let Some(settings) = args.kmip.settings() {
-        let engine = kmip::Engine::new(domains.default_cluster()?, settings.parent);
-        engine.check_parent().await?.iter().for_each(|warning| log(warning));
-        let entrance = kmip::Entrance::open(settings.address, settings.paths)?;
-        endpoints.push((Some("kmip"), entrance.endpoint()));
-        servers.push(kmip::serve(entrance, engine, &log, stop.clone()).boxed_local());
-    }
-    if let Some((address, token_file)) = args.transit_address().zip(args.transit_token_file) {
-        let engine = transit::Engine::new(domains.default_cluster()?, args.transit_mount);
-        let entrance = transit::Entrance::open(address, token_file)?;
-        endpoints.push((Some("transit"), entrance.endpoint()));
-        servers.push(transit::serve(entrance, engine, &log, stop.clone()).boxed_local());
-    }
-    show_endpoints(app, &endpoints, &domains.routes.regions())?;
+    let servers = tokio::select! {
+        servers = start(app, &domains, &protocols, args.allow_group, stop.clone()) => servers?,
+        () = stop.clone() => return Ok(()),
+    };
     tokio::select! {
         _ = join_all(servers) => {}
         () = domains.maintain(args.renew.policy(), &log) => {}
@@ -69,10 +50,87 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-fn load_domains(app: &App) -> Result<Domains, CliError> {
+// Blocking: a check serves nobody.
+async fn check(app: &App, args: &AgentArgs) -> Result<(), CliError> {
+    let domains = load_domains(app).await?.without_fallbacks();
+    let protocols = Protocol::list(args, &domains)?;
+    let (mut problems, of_protocols) =
+        tokio::join!(domains.check(), join_all(protocols.iter().map(Protocol::check)));
+    problems.extend(of_protocols.concat());
+    if !problems.is_empty() {
+        return Err(CliError::NotDone(problems.join("\n")));
+    }
+    app.show(&json!({ "valid": true }), |out| {
+        writeln!(out, "the agent can use its files, its keys and the cluster")
+    })
+}
+
+/// Opens and announces the listeners, and returns the futures that serve.
+///
+/// # Errors
+/// If an address is wrong or taken, or no listener opens.
+async fn start<'a>(
+    app: &App,
+    domains: &Domains,
+    protocols: &'a [Protocol],
+    allow_group: bool,
+    stop: impl Future<Output = ()> + Clone + 'a,
+) -> Result<Vec<LocalBoxFuture<'a, ()>>, CliError> {
+    join_all(protocols.iter().map(Protocol::load_keys)).await;
+    let mut endpoints = Vec::new();
+    let mut servers = Vec::new();
+    for (number, protocol) in (1..).zip(protocols) {
+        let is_last_chance = endpoints.is_empty() && number == protocols.len();
+        match protocol.open(allow_group, stop.clone()).await {
+            Ok(server) => {
+                endpoints.push((protocol, server.endpoint));
+                servers.push(server.serving);
+            }
+            Err(error) if error.is_temporary() && !is_last_chance => {
+                servers.push(serve_later(protocol, error, allow_group, stop.clone()).boxed_local());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    announce(app, &endpoints, &domains.routes.regions()).await;
+    Ok(servers)
+}
+
+/// Serves a protocol whose listener has failed with `error`, as soon as it opens.
+async fn serve_later(
+    protocol: &Protocol,
+    mut error: SetupError,
+    allow_group: bool,
+    stop: impl Future<Output = ()> + Clone,
+) {
+    let prefix = protocol.prefix(": ");
+    let opening = async {
+        let mut reported = String::new();
+        loop {
+            if error.to_string() != reported {
+                reported = error.to_string();
+                log(&format!("warning: {prefix}not serving yet: {error}"));
+            }
+            tokio::time::sleep(REOPEN_INTERVAL).await;
+            match protocol.open(allow_group, stop.clone()).await {
+                Ok(server) => return server,
+                Err(next) => error = next,
+            }
+        }
+    };
+    let server = tokio::select! {
+        server = opening => server,
+        () = stop.clone() => return,
+    };
+    log(&format!("{prefix}listening on {}", server.endpoint));
+    server.serving.await;
+}
+
+// Blocking: every client needs these files, and a signal still ends the process without a handler.
+async fn load_domains(app: &App) -> Result<Domains, CliError> {
     Ok(match app.all_profiles()? {
         Some((profiles, unsigned)) => {
-            Domains::by_region(&profiles, unsigned, &app.client_options())?
+            Domains::by_region(&profiles, unsigned, &app.client_options()).await?
         }
         None if app.domain().is_some() => {
             Domains::single(&app.client_without_request_id()?, app.tls_files()?)
@@ -87,33 +145,17 @@ fn load_domains(app: &App) -> Result<Domains, CliError> {
     })
 }
 
-async fn open_aws(args: &AgentArgs) -> Result<Option<aws::Entrance>, CliError> {
-    if let Some((address, path)) = args.listen.zip(args.credentials_file.as_ref()) {
-        let port = ReservedPort::reserve(address)?;
-        let key = aws::LocalAccessKey::load_or_create(path)?;
-        return Ok(Some(aws::Entrance::with_key(port, key).await?));
-    }
-    let open = |path| aws::Entrance::on_socket(path, args.allow_group);
-    Ok(args.socket.clone().map(open).transpose()?)
-}
-
-/// Each endpoint has the name of its protocol, except the endpoint of the AWS API.
-fn show_endpoints(
-    app: &App,
-    endpoints: &[(Option<&str>, String)],
-    regions: &[&str],
-) -> Result<(), CliError> {
+async fn announce(app: &App, endpoints: &[(&Protocol, String)], regions: &[&str]) {
     let mut json = json!({});
     let mut text = String::new();
     for (protocol, endpoint) in endpoints {
-        let prefix =
-            |separator| protocol.map(|name| format!("{name}{separator}")).unwrap_or_default();
-        json[prefix("_") + "endpoint"] = json!(endpoint);
-        text += &format!("{}listening on {endpoint}\n", prefix(": "));
-        if protocol.is_none() && !regions.is_empty() {
+        json[protocol.prefix("_") + "endpoint"] = json!(endpoint);
+        text += &format!("{}listening on {endpoint}\n", protocol.prefix(": "));
+        let is_aws = matches!(protocol, Protocol::AwsPort { .. } | Protocol::AwsSocket { .. });
+        if is_aws && !regions.is_empty() {
             json["regions"] = json!(regions);
             text += &format!("regions: {}\n", regions.join(", "));
         }
     }
-    app.show(&json, |out| write!(out, "{text}"))
+    service::announce(app.output(), json, text).await;
 }

@@ -17,6 +17,7 @@ use std::{
 use conclave_audit::VerifierKey;
 use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure, SessionConfig};
 use conclave_pki::{TlsFiles, TlsMaterial, TrustedCas, domain::DomainId};
+use futures::future::join_all;
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
@@ -26,8 +27,10 @@ use self::progress::{SPINNER_AFTER, SPINNERS};
 pub(crate) use self::signals::StopSignals;
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
 use crate::output::{Format, stderr, stdout_for_json, stdout_for_text};
-use crate::tls_files::{Fallback, has_previous, have_common_file, load_tls, reload_forever};
-use crate::{error::CliError, files::read_pem, recovery_file};
+use crate::tls_files::{
+    Fallback, has_previous, have_common_file, load_tls, read_tls, reload_forever,
+};
+use crate::{error::CliError, files::read_pem, recovery_file, service};
 
 /// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
@@ -320,8 +323,11 @@ impl App {
     /// Prints a note before an error. JSON output omits the note, because scripts expect a single
     /// JSON object on stderr.
     pub(crate) fn print_warning(&self, text: &str) {
-        if self.output() == Format::Table {
-            self.spinners.suspend(|| self.print_note(text));
+        match self.output() {
+            Format::Json => {}
+            // The spinners write to a terminal directly.
+            Format::Table if service::has_begun() => self.print_note(text),
+            Format::Table => self.spinners.suspend(|| self.print_note(text)),
         }
     }
 
@@ -409,11 +415,12 @@ impl ClientOptions<'_> {
     ///
     /// # Errors
     /// If no profile is usable.
-    pub(crate) fn clients_of(&self, profiles: &Profiles) -> Result<Vec<Client>, CliError> {
+    pub(crate) async fn clients_of(&self, profiles: &Profiles) -> Result<Vec<Client>, CliError> {
         let mut clients = Vec::new();
         let mut problems = Vec::new();
-        for Profile { name, endpoints, domain_id, tls, .. } in profiles.iter() {
-            clients.push(match load_tls(tls) {
+        let loaded = join_all(profiles.iter().map(|profile| read_tls(&profile.tls))).await;
+        for (Profile { name, endpoints, domain_id, .. }, tls) in profiles.iter().zip(loaded) {
+            clients.push(match tls {
                 Ok(tls) => self.create(endpoints.clone(), Some(*domain_id), tls)?,
                 Err(error) => {
                     let problem = format!("the profile {name} is unusable: {error}");

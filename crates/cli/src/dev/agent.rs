@@ -94,7 +94,7 @@ impl DevAgent {
         let path = dir.join("agent.log");
         let log_file = File::create(&path).map_err(|error| file_error("create", &path, error))?;
         let entrance = match key {
-            Some(key) => Entrance::with_key(self.port, key).await?,
+            Some(_) => Entrance::with_key(self.port, dir.join(CREDENTIALS_FILE)).await?,
             None => Entrance::with_dummy_credentials(self.port)?,
         };
         Ok(async move {

@@ -108,7 +108,7 @@ fn ordered_pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
 
 /// Writes the profiles into `dir`, after the domains have published their client files, and names
 /// the file in `environment`. Returns the agent's routes to the domains.
-pub(super) fn publish_profiles(
+pub(super) async fn publish_profiles(
     dir: &Path,
     domains: &[Domain<'_>],
     environment: &mut Environment,
@@ -119,5 +119,5 @@ pub(super) fn publish_profiles(
     environment.set.insert("CONCLAVE_PROFILES", path.display().to_string());
     let profiles = Profiles::load(&path).map_err(CliError::Usage)?;
     let options = ClientOptions { timeout: TIMEOUT_DEFAULT, recovery_file: None };
-    Domains::by_region(&profiles, None, &options)
+    Domains::by_region(&profiles, None, &options).await
 }

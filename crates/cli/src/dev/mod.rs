@@ -193,7 +193,8 @@ async fn publish(
             for Cluster { layout, .. } in clusters {
                 layout.publish_client_files(&layout.environment())?;
             }
-            let routes = linked::publish_profiles(dir, &domains(clusters), &mut environment)?;
+            let routes =
+                linked::publish_profiles(dir, &domains(clusters), &mut environment).await?;
             environment.write(dir)?;
             routes
         } else {

@@ -8,6 +8,7 @@ use conclave_client::Client;
 use conclave_pki::TlsFiles;
 use futures::FutureExt;
 
+use super::access::{read_files, read_usable};
 use super::load::{has_previous, load_previous, load_usable};
 use super::reload::POLL_INTERVAL;
 use super::renew::{Issuers, Occasion, renew};
@@ -41,7 +42,7 @@ impl Fallback {
                 "renewed from the previous pair".to_owned()
             }
             Ok(renewal) if renewal.has_fallen_back => "using the previous pair".to_owned(),
-            Err(error) if load_usable(&self.files).is_ok_and(|it| it.set_aside.is_some()) => {
+            Err(error) if read_usable(&self.files).await.is_ok_and(|it| it.set_aside.is_some()) => {
                 format!("using the previous pair, which was not renewed: {error}")
             }
             // The refused call reports the failure.
@@ -49,6 +50,7 @@ impl Fallback {
         };
         if !self.is_quiet {
             let path = self.files.cert.display();
+            // Blocking: not in a service, whose standard error is queued.
             let _ = writeln!(stderr(), "warning: the domain has no record of {path}; {remedy}");
         }
     }
@@ -57,7 +59,8 @@ impl Fallback {
 /// Runs the fallback of an idle `client` in time. At the next renewal, the previous pair has expired.
 pub(crate) async fn check_record_forever(client: &Client, files: &TlsFiles) -> Infallible {
     loop {
-        let left_secs = fallback_secs_left(files);
+        // `reload_forever` reports files that hang.
+        let left_secs = read_files(files, fallback_secs_left).await.unwrap_or(None);
         if left_secs.is_some() {
             let _ = client.check_certificate().await;
         }

@@ -24,6 +24,11 @@ pub(super) struct UsablePair {
 }
 
 impl UsablePair {
+    /// The certificate in the files, even if the previous pair has taken its place.
+    pub(super) fn in_files(&self) -> &Identity {
+        self.set_aside.as_ref().unwrap_or(self.tls.identity())
+    }
+
     /// Whether the certificate in the files only waits for its first valid second. A renewal would
     /// not help: the cluster time never goes back, so it would date the successor as late.
     pub(super) fn awaits_successor(&self) -> bool {
@@ -43,8 +48,16 @@ pub(crate) fn has_previous(files: &TlsFiles) -> bool {
 
 /// Whether a renewal of one set of files would change the other set.
 pub(crate) fn have_common_file(one: &TlsFiles, other: &TlsFiles) -> bool {
-    let is_same = |a: &Path, b: &Path| staged_path(a) == staged_path(b);
-    is_same(&one.cert, &other.cert) || is_same(&one.key, &other.key)
+    overlap(&resolve_links(one), &resolve_links(other))
+}
+
+/// Like [`have_common_file`], for paths without links.
+pub(super) fn overlap(one: &TlsFiles, other: &TlsFiles) -> bool {
+    one.cert == other.cert || one.key == other.key
+}
+
+pub(super) fn resolve_links(files: &TlsFiles) -> TlsFiles {
+    TlsFiles { ca: files.ca.clone(), cert: beside(&files.cert, ""), key: beside(&files.key, "") }
 }
 
 pub(super) fn load_pair(files: &TlsFiles) -> Result<TlsMaterial, MaterialError> {

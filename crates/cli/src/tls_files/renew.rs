@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use conclave_client::{Client, ClientError};
+use conclave_client::Client;
 use conclave_pki::issuing::renewal_time;
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request};
 use conclave_proto::v1::RenewCertificateRequest;
 
-use super::load::{UsablePair, load_previous, load_usable, unrecorded};
+use super::access::{OpenFiles, read_files, read_usable, switch_pair, write_files};
+use super::load::{UsablePair, load_previous, unrecorded};
 use super::replace::LockedFiles;
 use crate::error::CliError;
 use crate::files;
@@ -26,9 +27,8 @@ pub(crate) enum Issuers {
 
 impl Issuers {
     /// Checks the certificate in `files`, whichever CA the previous pair is from.
-    pub(crate) fn require_for(self, files: &TlsFiles) -> Result<(), CliError> {
-        let UsablePair { tls, set_aside } = load_usable(files)?;
-        self.require(set_aside.as_ref().unwrap_or(tls.identity()))
+    pub(crate) async fn require_for(self, files: &TlsFiles) -> Result<(), CliError> {
+        self.require(read_usable(files).await?.in_files())
     }
 
     pub(super) fn require(self, certificate: &Identity) -> Result<(), CliError> {
@@ -109,17 +109,18 @@ pub(crate) async fn renew(
     // The client's own fallback would wait for the lock.
     let client = &client.without_fallback();
     let mut locked = lock(files, client.timeout()).await?;
+    let pair = &mut locked.get_mut().present;
     // The certificate of the connection is the one that the domain renews.
-    client.replace_tls(&locked.present.tls)?;
-    let checked = fall_back_if_unrecorded(client, files, &mut locked.present).await;
-    let old = locked.present.tls.clone();
-    let has_fallen_back = locked.present.set_aside.is_some();
+    client.replace_tls(&pair.tls)?;
+    let checked = fall_back_if_unrecorded(client, files, pair).await;
+    let old = pair.tls.clone();
+    let has_fallen_back = pair.set_aside.is_some();
     if !has_fallen_back {
         issuers.require(old.identity())?;
     }
     let is_wanted = match occasion {
         Occasion::Always => true,
-        _ if locked.present.awaits_successor() => false,
+        _ if pair.awaits_successor() => false,
         Occasion::Due => has_fallen_back || now_secs() >= renewal_time(old.identity()),
         Occasion::Fallback => has_fallen_back,
         Occasion::Never => false,
@@ -128,17 +129,27 @@ pub(crate) async fn renew(
         return Ok(Renewal { present: old, replaced: None, has_fallen_back });
     }
     checked?;
-    let ca = files::read_pem(&files.ca)?;
+    let ca = read_files(files, |files| files::read_pem(&files.ca)).await??;
     let generated = create_request()?;
     let key = generated.key_pem;
-    let (staged, key) = off_runtime(move || Ok((locked.stage(&key)?, key))).await?;
+    let (staged, key) =
+        write_files(files, move |_| Ok((OpenFiles::new(locked.into_inner().stage(&key)?), key)))
+            .await?;
     let request =
         RenewCertificateRequest { request_pem: generated.request_pem, keeps_previous: true };
-    let issued = client.renew_certificate(request).await?.value;
-    let present = check_issued(&ca, &issued.chain_pem, key.expose().as_bytes(), &old)?;
-    // An older node has not noted the previous pair, which would then outlive a revocation.
-    off_runtime(move || staged.install(&issued.chain_pem, issued.keeps_previous)).await?;
-    client.replace_tls(&present)?;
+    let issued = client.renew_certificate(request).await;
+    let replaced = old.clone();
+    let installing = write_files(files, move |_| {
+        // After an error, the drop discards the staged files.
+        let staged = staged.into_inner();
+        let issued = issued?.value;
+        let present = check_issued(&ca, &issued.chain_pem, key.expose().as_bytes(), &replaced)?;
+        // An older node has not noted the previous pair, which would then outlive a revocation.
+        staged.install(&issued.chain_pem, issued.keeps_previous)?;
+        Ok(present)
+    });
+    let present = installing.await?;
+    switch_pair(client, &present)?;
     Ok(Renewal { present, replaced: Some(old.identity().clone()), has_fallen_back })
 }
 
@@ -146,27 +157,29 @@ pub(crate) async fn renew(
 /// that pair. Any other refusal, above all a revocation, leaves `present` as it is.
 ///
 /// # Errors
-/// If no node answers.
+/// If no node answers, or the files hang.
 async fn fall_back_if_unrecorded(
     client: &Client,
     files: &TlsFiles,
     present: &mut UsablePair,
-) -> Result<(), ClientError> {
+) -> Result<(), CliError> {
     let certificate = present.tls.identity().clone();
-    let Some(previous) = load_previous(files, &certificate) else { return Ok(()) };
+    let successor = certificate.clone();
+    let previous = read_files(files, move |files| load_previous(files, &successor)).await?;
+    let Some(previous) = previous else { return Ok(()) };
     match client.check_certificate().await {
         Err(error) if error.is_unrecorded() => {}
-        Err(error) if error.is_outage() => return Err(error),
+        Err(error) if error.is_outage() => return Err(error.into()),
         _ => return Ok(()),
     }
     unrecorded().push(certificate.clone());
-    client.replace_tls(&previous.tls)?;
+    switch_pair(client, &previous.tls)?;
     if client.check_certificate().await.is_ok() {
         *present = previous;
         return Ok(());
     }
     unrecorded().retain(|it| *it != certificate);
-    client.replace_tls(&present.tls)
+    Ok(switch_pair(client, &present.tls)?)
 }
 
 /// Checks that an issued chain leads to `ca`, belongs to `key`, and has the name of `old`.
@@ -183,7 +196,7 @@ pub(crate) fn check_issued(
     })
 }
 
-async fn lock(files: &TlsFiles, timeout: Duration) -> Result<LockedFiles, CliError> {
+async fn lock(files: &TlsFiles, timeout: Duration) -> Result<OpenFiles<LockedFiles>, CliError> {
     let deadline = Instant::now() + timeout;
     loop {
         if let Some(locked) = try_lock(files).await? {
@@ -199,14 +212,6 @@ async fn lock(files: &TlsFiles, timeout: Duration) -> Result<LockedFiles, CliErr
     }
 }
 
-pub(super) async fn try_lock(files: &TlsFiles) -> Result<Option<LockedFiles>, CliError> {
-    let files = files.clone();
-    off_runtime(move || LockedFiles::try_lock(&files)).await
-}
-
-/// A slow fsync must not stop the agent's listener.
-async fn off_runtime<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, CliError> + Send + 'static,
-) -> Result<T, CliError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| CliError::Runtime(error.into()))?
+pub(super) async fn try_lock(files: &TlsFiles) -> Result<Option<OpenFiles<LockedFiles>>, CliError> {
+    write_files(files, |files| Ok(LockedFiles::try_lock(files)?.map(OpenFiles::new))).await
 }

@@ -9,7 +9,8 @@ use conclave_pki::{Identity, TlsFiles};
 use conclave_proto::{Exception, RefusalCause};
 use tonic::Code;
 
-use super::load::{load_usable, staged_path};
+use super::access::{read_files, read_usable};
+use super::load::staged_path;
 use super::reload::POLL_INTERVAL;
 use super::renew::{Issuers, Occasion, renew, try_lock};
 use crate::error::CliError;
@@ -33,12 +34,12 @@ pub(crate) async fn renew_forever(
     // A pause ends early when somebody else replaces the certificate.
     let mut pause: Option<(Identity, Instant)> = None;
     loop {
-        if staged_path(&files.key).exists() {
+        if let Ok(true) = read_files(files, |files| staged_path(&files.key).exists()).await {
             // The lock finishes an interrupted renewal. The next renewal reports any failure.
             let _ = try_lock(files).await;
         }
         // `reload_forever` reports unusable files.
-        if let Ok(pair) = load_usable(files)
+        if let Ok(pair) = read_usable(files).await
             && !pair.awaits_successor()
         {
             let present = pair.tls.identity();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use conclave_analysis::drill::Summary;
 use conclave_crypto::sha256;
 use conclave_input::{Limit, read_bytes};
+use conclave_neighbour::Neighbour;
 use conclave_proto::v1::ListDrillsRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -40,7 +41,8 @@ pub(super) async fn show(call: Call, ReportRequest { id, text }: ReportRequest) 
         (None, None) => Err("A team console has no reports on its machine.".to_owned()),
         (None, Some(certificate)) => {
             let dir = certificate.drills.report_dir().to_owned();
-            let read = tokio::task::spawn_blocking(move || read_report(&dir, &id));
+            let neighbour = Neighbour::new(format!("the directory {}", dir.display()));
+            let read = neighbour.call(move || read_report(&dir, &id));
             read.await.map_err(CallError::not_done)?
         }
     };

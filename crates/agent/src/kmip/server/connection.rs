@@ -33,7 +33,7 @@ const NOT_PINNED: &str = "its certificate is not pinned by --kmip-client";
 
 /// What all connections share.
 pub(super) struct Service {
-    engine: Engine,
+    engine: Arc<Engine>,
     pub(super) credentials: Credentials,
     /// About pinned clients.
     pub(super) failures: Warnings,
@@ -54,7 +54,7 @@ pub(super) struct Connection {
 }
 
 impl Service {
-    pub(super) fn new(engine: Engine, credentials: Credentials) -> Self {
+    pub(super) fn new(engine: Arc<Engine>, credentials: Credentials) -> Self {
         Self {
             engine,
             credentials,
@@ -76,7 +76,7 @@ impl Connection {
         peer: SocketAddr,
     ) -> Option<Self> {
         let _ = stream.set_nodelay(true);
-        let handshake = service.credentials.acceptor().accept(stream);
+        let handshake = service.credentials.acceptor()?.accept(stream);
         let stream = match timeout(TRANSFER_TIMEOUT, handshake).await.ok()? {
             Ok(stream) => stream,
             Err(error) => {

@@ -1,16 +1,17 @@
 //! The agent's certificate and the pinned keys of its clients, which follow their files.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use conclave_pki::{PinnedKey, ServerCertificate};
-use parking_lot::RwLock;
+use futures::future::join_all;
 use tokio_rustls::TlsAcceptor;
 
 use crate::error::SetupError;
-use crate::net::{describe_expiry, load_certificate};
+use crate::followed_file::{FileRole, FollowedFile};
+use crate::net::open_certificate;
 
-const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+const PIN: FileRole<PinnedKey> =
+    FileRole { protocol: "kmip", without: "refusing a client", kept_as: None, inspect: |_| None };
 
 /// The PEM files of the port.
 #[derive(Clone, Debug)]
@@ -23,87 +24,48 @@ pub struct TlsPaths {
     pub clients: Vec<PathBuf>,
 }
 
-pub(super) struct Credentials {
-    paths: TlsPaths,
-    loaded: RwLock<LoadedFiles>,
-}
-
-struct LoadedFiles {
-    certificate: ServerCertificate,
-    clients: Vec<PinnedClient>,
-    acceptor: TlsAcceptor,
-}
-
-struct PinnedClient {
-    key: PinnedKey,
-    path: PathBuf,
-}
-
-impl Credentials {
-    /// Fails unless all files are usable, so that a wrong path shows at the start.
-    pub(super) fn load(paths: TlsPaths) -> Result<Self, SetupError> {
-        let certificate = load_certificate(&paths.cert, &paths.key)?;
-        let clients =
-            paths.clients.iter().map(|path| load_client(path)).collect::<Result<_, _>>()?;
-        Ok(Self { paths, loaded: RwLock::new(LoadedFiles::new(certificate, clients)) })
-    }
-
-    /// The TLS of the next connection.
-    pub(super) fn acceptor(&self) -> TlsAcceptor {
-        self.loaded.read().acceptor.clone()
-    }
-
-    /// The file that pins `key` at present.
-    pub(super) fn find_client(&self, key: &PinnedKey) -> Option<PathBuf> {
-        let loaded = self.loaded.read();
-        loaded.clients.iter().find(|client| client.key == *key).map(|client| client.path.clone())
-    }
-
-    pub(super) async fn reload_forever(&self, log: &dyn Fn(&str)) {
-        let mut reported = Vec::new();
-        loop {
-            let problems = self.reload();
-            for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
-                log(&format!("warning: kmip: {problem}"));
-            }
-            reported = problems;
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-        }
-    }
-
-    /// Returns the problems. A client without a usable file is refused, so deleting the file revokes
-    /// the client.
-    fn reload(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        let loaded = load_certificate(&self.paths.cert, &self.paths.key);
-        let certificate = loaded.unwrap_or_else(|error| {
-            problems.push(format!("keeping the previous certificate: {error}"));
-            self.loaded.read().certificate.clone()
-        });
-        problems.extend(describe_expiry(&certificate).map(|state| {
-            format!("the agent's certificate {state}; replace the file of --kmip-tls-cert")
-        }));
-        let mut clients = Vec::new();
-        for path in &self.paths.clients {
-            match load_client(path) {
-                Ok(client) => clients.push(client),
-                Err(error) => problems.push(format!("refusing a client: {error}")),
-            }
-        }
-        *self.loaded.write() = LoadedFiles::new(certificate, clients);
+impl TlsPaths {
+    /// The problems that a start would warn of.
+    pub async fn check(self) -> Vec<String> {
+        let Credentials { certificate, pins } = Credentials::load(self).await;
+        let mut problems = certificate.problems();
+        problems.extend(pins.iter().flat_map(FollowedFile::problems));
         problems
     }
 }
 
-impl LoadedFiles {
-    fn new(certificate: ServerCertificate, clients: Vec<PinnedClient>) -> Self {
-        let keys = clients.iter().map(|client| client.key.clone()).collect();
-        let acceptor = certificate.config_for_pinned_clients(keys).into();
-        Self { certificate, clients, acceptor }
+pub(super) struct Credentials {
+    certificate: FollowedFile<ServerCertificate>,
+    /// A client without a usable file is refused, so deleting the file revokes the client.
+    pins: Vec<FollowedFile<PinnedKey>>,
+}
+
+impl Credentials {
+    pub(super) async fn load(TlsPaths { cert, key, clients }: TlsPaths) -> Self {
+        let pins = clients.into_iter().map(|path| FollowedFile::new(path, PIN, load_pin).loaded());
+        let (certificate, pins) = tokio::join!(open_certificate("kmip", cert, key), join_all(pins));
+        Self { certificate, pins }
+    }
+
+    /// The TLS of the next connection. `None` until the certificate is usable.
+    pub(super) fn acceptor(&self) -> Option<TlsAcceptor> {
+        let keys = self.pins.iter().filter_map(|pin| pin.content().as_deref().cloned()).collect();
+        Some(self.certificate.content()?.config_for_pinned_clients(keys).into())
+    }
+
+    /// The file that pins `key` at present.
+    pub(super) fn find_client(&self, key: &PinnedKey) -> Option<PathBuf> {
+        let pin = self.pins.iter().find(|pin| pin.content().as_deref() == Some(key))?;
+        Some(pin.path().to_owned())
+    }
+
+    pub(super) async fn reload_forever(&self, log: &dyn Fn(&str)) {
+        let pins = self.pins.iter().map(|pin| pin.follow(log));
+        tokio::join!(self.certificate.follow(log), join_all(pins));
     }
 }
 
-fn load_client(path: &Path) -> Result<PinnedClient, SetupError> {
+fn load_pin(path: &Path) -> Result<PinnedKey, SetupError> {
     let unusable = |error| SetupError::Invalid(format!("cannot pin {}: {error}", path.display()));
-    Ok(PinnedClient { key: PinnedKey::load(path).map_err(unusable)?, path: path.to_owned() })
+    PinnedKey::load(path).map_err(unusable)
 }

@@ -27,9 +27,9 @@ pub struct Entrance {
 }
 
 impl Entrance {
-    /// Checks the files, and then opens the port. Port 0 stands for any free port.
-    pub fn open(address: SocketAddr, paths: TlsPaths) -> Result<Self, SetupError> {
-        let credentials = Credentials::load(paths)?;
+    /// Reads the files, and then opens the port. Port 0 stands for any free port.
+    pub async fn open(address: SocketAddr, paths: TlsPaths) -> Result<Self, SetupError> {
+        let credentials = Credentials::load(paths).await;
         let (listener, address) = ReservedPort::reserve(address)?.listen()?;
         Ok(Self { listener, address, credentials })
     }
@@ -43,7 +43,7 @@ impl Entrance {
 /// Serves until `stop` completes, and then lets running requests finish. `log` gets the warnings.
 pub async fn serve(
     Entrance { listener, credentials, .. }: Entrance,
-    engine: Engine,
+    engine: Arc<Engine>,
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {

@@ -49,7 +49,7 @@ async fn neither_an_outage_nor_a_missing_parent_is_item_not_found() {
 }
 
 #[tokio::test]
-async fn only_a_missing_or_unsuitable_parent_stops_the_start() {
+async fn the_check_of_the_parent_names_each_problem() {
     let kmip = Kmip::new();
     let create = |spec: &str, usage: &str, multi_region| {
         let (key_spec, key_usage) = (spec.to_owned(), usage.to_owned());
@@ -64,15 +64,19 @@ async fn only_a_missing_or_unsuitable_parent_stops_the_start() {
         (create("HMAC_256", "GENERATE_VERIFY_MAC", false), "give an ordinary symmetric key"),
         (create("", "", true), "a multi-region key cannot"),
     ] {
-        let error = Engine::new(kmip.cluster.clone(), parent).check_parent().await.unwrap_err();
-        assert!(error.to_string().contains(problem), "{error}");
+        let engine = Engine::new(kmip.cluster.clone(), parent);
+        let warning = engine.check_parent().await.unwrap();
+        assert!(warning.contains(problem), "{warning}");
+        // The agent starts with such a parent, so it must create nothing under it.
+        let create = request(0, Vec::new(), vec![batch_item(CREATE, create_payload(Vec::new()))]);
+        assert_eq!(engine.execute(&create).await.failures.len(), 1, "{problem}");
     }
-    assert_eq!(kmip.engine.check_parent().await.unwrap(), [""; 0]);
+    assert_eq!(kmip.engine.check_parent().await, None);
     assert!(kmip.locate(Vec::new()).await.is_empty());
 
     let assert_warns = async |problem: &str| {
-        let warnings = kmip.engine.check_parent().await.unwrap();
-        assert!(matches!(&warnings[..], [line] if line.contains(problem)), "{warnings:?}");
+        let warning = kmip.engine.check_parent().await.unwrap();
+        assert!(warning.contains(problem), "{warning}");
     };
     kmip.cluster.disable(&kmip.parent);
     assert_warns("DisabledException").await;

@@ -87,21 +87,24 @@ impl Site {
         Self { _dir: dir, paths, ca: root.certificate, rgw, unpinned: issue() }
     }
 
-    fn open(&self) -> Result<Entrance, String> {
-        Entrance::open("127.0.0.1:0".parse().unwrap(), self.paths.clone())
-            .map_err(|error| error.to_string())
-    }
-
     /// Runs `test` with the address and the log of an agent.
     async fn serve(&self, engine: Engine, test: impl AsyncFnOnce(&str, &Log)) {
-        let entrance = self.open().unwrap();
+        let entrance =
+            Entrance::open("127.0.0.1:0".parse().unwrap(), self.paths.clone()).await.unwrap();
         let address = entrance.endpoint();
         let log = Log::default();
         let record = |line: &str| log.0.lock().push(line.to_owned());
         let testing = async {
             tokio::time::timeout(Duration::from_secs(60), test(&address, &log)).await.unwrap();
         };
-        serve(entrance, engine, &record, testing).await;
+        serve(entrance, engine.into(), &record, testing).await;
+    }
+
+    async fn is_served(&self, address: &str, client: &KeyPair) -> bool {
+        let Ok(mut stream) = self.connect(address, Some(client), &TLS13).await else {
+            return false;
+        };
+        exchange(&mut stream, &single(QUERY, Vec::new())).await.is_ok()
     }
 
     async fn connect(
@@ -195,8 +198,9 @@ async fn only_a_client_that_proves_a_pinned_key_gets_an_answer() {
 }
 
 #[tokio::test]
-async fn the_pins_follow_their_files_even_on_an_open_connection() {
+async fn the_pins_follow_their_files_even_on_an_open_connection_and_after_a_restart() {
     let site = Site::new();
+    let certificate = fs::read(&site.paths.cert).unwrap();
     let query = single(QUERY, Vec::new());
     let test = async |address: &str, log: &Log| {
         let mut streams = Vec::new();
@@ -209,14 +213,28 @@ async fn the_pins_follow_their_files_even_on_an_open_connection() {
         fs::remove_file(&site.paths.clients[1]).unwrap();
         fs::write(&site.paths.cert, "half a renewal").unwrap();
         log.await_line("refusing a client: cannot pin").await;
-        assert!(log.has_line("keeping the previous certificate"));
+        log.await_line("keeping the previous certificate").await;
+        while !site.is_served(address, &site.unpinned).await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         for mut stream in streams {
             exchange(&mut stream, &query).await.unwrap_err();
         }
-        let mut stream = site.connect(address, Some(&site.unpinned), &TLS13).await.unwrap();
-        assert!(exchange(&mut stream, &query).await.unwrap().is_ok());
     };
     site.serve(Kmip::new().engine, test).await;
+
+    let restarted = async |address: &str, log: &Log| {
+        log.await_line("refusing a client: cannot pin").await;
+        log.await_line("refusing all connections").await;
+        assert!(!site.is_served(address, &site.unpinned).await);
+        fs::write(&site.paths.cert, &certificate).unwrap();
+        while !site.is_served(address, &site.unpinned).await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert!(!site.is_served(address, &site.rgw).await);
+        assert!(!site.is_served(address, &old_client()).await);
+    };
+    site.serve(Kmip::new().engine, restarted).await;
 }
 
 #[tokio::test]
@@ -249,14 +267,21 @@ async fn bad_requests_and_idle_strangers_harm_no_other_request() {
     site.serve(Kmip::new().engine, test).await;
 }
 
-#[test]
-fn the_agent_does_not_start_with_a_file_that_pins_nothing_or_too_little() {
+#[tokio::test]
+async fn a_file_that_pins_nothing_or_too_little_fails_the_check_and_admits_nobody() {
     let site = Site::new();
     let path: &Path = &site.paths.clients[0];
     let two_clients = format!("{}{}", site.rgw.certificate, site.unpinned.certificate);
     for (text, advice) in [(&two_clients, "a file of its own"), (&site.rgw.key, "a private key")] {
         fs::write(path, text).unwrap();
-        let error = site.open().err().unwrap();
-        assert!(error.contains("rgw.pem") && error.contains(advice), "{error}");
+        let problems = site.paths.clone().check().await;
+        let is_named = |line: &String| line.contains("rgw.pem") && line.contains(advice);
+        assert!(problems.iter().any(is_named), "{problems:?}");
+        let test = async |address: &str, log: &Log| {
+            log.await_line(advice).await;
+            assert!(!site.is_served(address, &site.rgw).await);
+            assert!(site.is_served(address, &old_client()).await);
+        };
+        site.serve(Kmip::new().engine, test).await;
     }
 }

@@ -22,7 +22,7 @@ use conclave_pki::TlsMaterial;
 use tokio::sync::Notify;
 
 use super::history::{EXPORT_LINE, HistoryReader};
-use crate::{app::App, error::CliError, files::SECRET, output::stdout_for_json};
+use crate::{app::App, error::CliError, files::SECRET, output::stdout_for_json, service};
 
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 /// Most exports fit into the buffer, so a stopped command rarely leaves an incomplete export.
@@ -34,6 +34,7 @@ pub(super) async fn run(
     mut history: HistoryReader,
     out: Option<&Path>,
 ) -> Result<(), CliError> {
+    service::begin();
     let client = app.client_without_request_id()?;
     let file: Box<dyn Write> = match out {
         Some(path) => Box::new(resume_file(path, &mut history)?),

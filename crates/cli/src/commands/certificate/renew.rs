@@ -7,9 +7,11 @@ use serde_json::json;
 use crate::app::App;
 use crate::error::CliError;
 use crate::output::lines;
+use crate::service;
 use crate::time::utc_secs;
 use crate::tls_files::{
-    Issuers, Occasion, RenewalPolicy, check_record_forever, reload_forever, renew, renew_forever,
+    Issuers, Occasion, RenewalPolicy, check_record_forever, reload_renewable_forever, renew,
+    renew_forever,
 };
 
 #[derive(Debug, Args)]
@@ -66,23 +68,19 @@ pub(super) async fn run(app: &App, args: &RenewArgs) -> Result<(), CliError> {
 
 /// Renews until SIGTERM or SIGINT.
 async fn watch(app: &App, issuers: Issuers) -> Result<(), CliError> {
+    service::begin();
     let client = app.client_without_request_id()?.on_retryable_failure(|_| ());
     let (files, present) = (app.tls_files()?, app.tls()?.identity().clone());
-    issuers.require_for(&files)?;
+    issuers.require_for(&files).await?;
     let stop = app.service_stop()?;
     let due = utc_secs(renewal_time(&present));
-    app.show(&json!({ "cert": files.cert, "renewal_due": due }), |out| {
-        writeln!(out, "watching {}; the renewal is due at {due}", files.cert.display())
-    })?;
+    let text = format!("watching {}; the renewal is due at {due}\n", files.cert.display());
+    service::announce(app.output(), json!({ "cert": files.cert, "renewal_due": due }), text).await;
     let policy = RenewalPolicy { issuers, is_demanded: true };
-    let check = |tls: &conclave_pki::TlsMaterial| {
-        client.replace_tls(tls)?;
-        issuers.require_for(&files)
-    };
     let warn = |error: &CliError| app.print_note(&format!("warning: cannot renew: {error}"));
     tokio::select! {
         _ = renew_forever(&client, &files, policy, |line| app.print_note(line)) => {}
-        _ = reload_forever(&files, check, warn) => {}
+        _ = reload_renewable_forever(&client, &files, issuers, warn) => {}
         _ = check_record_forever(&client, &files) => {}
         () = stop => {}
     }

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 pub(crate) use self::args::ConsoleArgs;
-use crate::{app::App, error::CliError};
+use crate::{app::App, error::CliError, service};
 
 pub(crate) async fn run(app: &App, args: ConsoleArgs) -> Result<(), CliError> {
     let listen = args.listen;
@@ -19,6 +19,7 @@ pub(crate) async fn run(app: &App, args: ConsoleArgs) -> Result<(), CliError> {
             "{listen} is not on loopback; use an SSH tunnel, or serve a team with --oidc-issuer and --tls-cert"
         )));
     }
+    service::begin();
     let stop = app.service_stop()?;
     let listener = TcpListener::bind(listen).await.map_err(|error| {
         CliError::Usage(format!("cannot listen on {listen}: {error}; choose another --listen"))

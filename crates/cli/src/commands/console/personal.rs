@@ -11,7 +11,7 @@ use futures::future::select_all;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::watch};
 
-use crate::tls_files::{await_usable, load_tls, reload_forever};
+use crate::tls_files::{await_usable, read_tls, reload_forever};
 use crate::{app::App, error::CliError};
 
 pub(super) async fn serve(
@@ -22,8 +22,8 @@ pub(super) async fn serve(
     let program = std::env::current_exe().map_err(CliError::Runtime)?;
     let mut domains = Vec::new();
     let mut reloads = Vec::new();
-    for (mut domain, files) in connect_domains(app)? {
-        let (renewed, tls) = watch::channel(load_tls(&files).ok());
+    for (mut domain, files) in connect_domains(app).await? {
+        let (renewed, tls) = watch::channel(read_tls(&files).await.ok());
         let flags = drill_flags(app, &domain, &files);
         let drills = DrillRunner::new(program.clone(), flags, report_dir.to_owned());
         domain.certificate = Some(CertificateAccess { tls, drills: Arc::new(drills) });
@@ -61,7 +61,7 @@ pub(super) async fn serve(
 }
 
 /// The domain of the global options, or all profiles with the chosen profile first.
-fn connect_domains(app: &App) -> Result<Vec<(Domain, TlsFiles)>, CliError> {
+async fn connect_domains(app: &App) -> Result<Vec<(Domain, TlsFiles)>, CliError> {
     let Some((profiles, chosen)) = app.all_profiles()? else {
         let domain = Domain {
             name: String::new(),
@@ -74,7 +74,8 @@ fn connect_domains(app: &App) -> Result<Vec<(Domain, TlsFiles)>, CliError> {
         return Ok(vec![(domain, app.tls_files()?)]);
     };
     let mut domains = Vec::new();
-    for (profile, client) in profiles.iter().zip(app.client_options().clients_of(&profiles)?) {
+    for (profile, client) in profiles.iter().zip(app.client_options().clients_of(&profiles).await?)
+    {
         let missing = || format!("add audit_key to the profile {}", profile.name);
         let domain = Domain {
             name: profile.name.clone(),

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use conclave_console::{Console, Domain, Origin, Provider, ProviderConfig};
 use conclave_input::{Input, Limit, read_pem};
+use conclave_neighbour::Neighbour;
 use conclave_pki::ServerCertificate;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::watch};
 use zeroize::Zeroizing;
 
 use super::args::TeamArgs;
-use crate::{app::App, error::CliError};
+use crate::{app::App, error::CliError, service};
 
 const SECRET_FILE: Limit = Limit::new("a client secret", 4096);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -23,24 +24,21 @@ pub(super) async fn serve(
     origin: &Origin,
     args: &TeamArgs,
 ) -> Result<Infallible, CliError> {
-    let announce = || {
-        app.show(&json!({ "url": origin.to_string() }), |out| {
-            writeln!(out, "listening on {origin}")
-        })
-    };
+    let json = json!({ "url": origin.to_string() });
+    let announcing = service::announce(app.output(), json, format!("listening on {origin}\n"));
     let console = create_console(app, origin, args).await?;
     let Some((cert, key)) = args.tls_cert.as_ref().zip(args.tls_key.as_ref()) else {
-        announce()?;
+        announcing.await;
         return Ok(console.serve(listener, None).await);
     };
-    let (renewed, tls) = watch::channel(ServerCertificate::load(cert, key)?.config);
-    announce()?;
+    let (renewed, tls) = watch::channel(read_certificate(cert, key).await?.config);
+    announcing.await;
     let reloading = async {
         let mut failures = 0_u64;
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let loaded =
-                ServerCertificate::load(cert, key).map(|it| renewed.send_replace(it.config));
+                read_certificate(cert, key).await.map(|it| renewed.send_replace(it.config));
             failures = if loaded.is_ok() { 0 } else { failures + 1 };
             // A single failure is normal, because people replace the files one by one.
             if let (Err(error), 2) = (loaded, failures) {
@@ -52,6 +50,13 @@ pub(super) async fn serve(
         never = console.serve(listener, Some(tls)) => Ok(never),
         never = reloading => never,
     }
+}
+
+async fn read_certificate(cert: &Path, key: &Path) -> Result<ServerCertificate, CliError> {
+    let neighbour = Neighbour::new(format!("the certificate {} or its key", cert.display()));
+    let cert = cert.to_owned();
+    let key = key.to_owned();
+    Ok(neighbour.call(move || ServerCertificate::load(&cert, &key)).await??)
 }
 
 async fn create_console(app: &App, origin: &Origin, args: &TeamArgs) -> Result<Console, CliError> {

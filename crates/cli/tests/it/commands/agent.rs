@@ -222,5 +222,7 @@ fn another_local_user_can_use_neither_the_socket_nor_the_port() {
         |mut command: Command| String::from_utf8(command.output().unwrap().stderr).unwrap();
     assert!(error_of(on_port("0.0.0.0:0")).contains("loopback"));
     fs::set_permissions(&credentials, Permissions::from_mode(0o644)).unwrap();
-    assert!(error_of(on_port("127.0.0.1:0")).contains("open to other users"));
+    let mut check = on_port("127.0.0.1:0");
+    check.arg("--check");
+    assert!(error_of(check).contains("open to other users"));
 }

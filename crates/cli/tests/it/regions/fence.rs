@@ -245,7 +245,9 @@ fn after_a_promotion_the_old_majority_is_fenced_and_clients_never_go_back() {
     for _ in 0..20 {
         assert!(agent.generate_random().contains(" 200 "));
     }
-    let seen = fs::read_to_string(recovery_file(&cluster)).unwrap();
+    let seen = wait_for("the agent to save the recovery time", LONG, || {
+        fs::read_to_string(recovery_file(&cluster)).ok().filter(|text| !text.is_empty())
+    });
     let header = format!("conclave-recovery-ms: {}\r\n", seen.split_whitespace().nth(1).unwrap());
     let response = generate_random_at(&cluster, "n3", &header);
     assert!(response.contains(" 200 ") && response.contains(&header), "{response}");

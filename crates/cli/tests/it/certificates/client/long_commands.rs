@@ -43,7 +43,7 @@ fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
     }
     let read = |name| fs::read_to_string(path(&cluster, name)).unwrap_or_default();
     let first_end = conclave_pki::inspect(&read("pki/auditor.pem")).unwrap()[0].not_after;
-    let _running = [
+    let [agent, _renewer, _follower] = [
         start("pki/key-user", "agent --socket agent.sock", "agent.log"),
         start("pki/auditor", "certificate renew --watch", "watch.log"),
         start("pki/auditor", "audit export --follow --out log.jsonl", "follow.log"),
@@ -63,4 +63,9 @@ fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
     succeed(&cluster, "principal create afterwards");
     wait_for("the newest entry", LONG, || read("log.jsonl").contains("afterwards").then_some(()));
     assert_eq!(read("follow.log"), "");
+
+    drop(agent);
+    let _restarted = start("pki/key-user", "agent --socket agent.sock", "agent.log");
+    let response = ask_agent(wait_for("the restarted agent", LONG, || connect().ok()));
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}\n{}", read("agent.log"));
 }

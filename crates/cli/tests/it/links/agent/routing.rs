@@ -151,4 +151,6 @@ fn no_byte_of_a_request_for_eu_reaches_us_even_while_eu_is_down() {
     assert!(refusal.to_string().contains("the profile us is unusable"), "{refusal}");
     repair_us();
     wait_for("the repaired profile", LONG, || signed("us").send(&waiting.endpoint).ok());
+    drop(waiting);
+    assert_eq!(domain_of(signed("us").send(&start("e").endpoint)), "us");
 }

@@ -23,8 +23,10 @@ pub(crate) const PKCS11_RESPONSE: Target =
 static TOKENS: LazyLock<Tokens> = LazyLock::new(|| {
     let option = |name| KeyOption::new(format!("alias/{name}"), None).expect("a valid alias");
     let options = ["sign", "decrypt", "p256", "ed25519"].map(option).into();
-    let opened = Tokens::open(Arc::new(RefusingCluster), options).now_or_never();
-    opened.expect("the cluster answers at once").expect("the keys are suitable")
+    let tokens = Tokens::new(Arc::new(RefusingCluster), options).expect("the labels differ");
+    let problems = tokens.check().now_or_never().expect("the cluster answers at once");
+    assert!(problems.is_empty(), "{problems:?}");
+    tokens
 });
 
 /// A request counts as accepted if it gets as far as the cluster.
