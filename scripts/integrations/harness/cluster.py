@@ -11,6 +11,9 @@ from typing import Any
 from integrations.harness.processes import Server, Variables, attempt, listens, run, wait_for
 from lib.harness.dev import read_variables
 
+# The last agent on each port or socket, with its flags and variables.
+_AGENTS: dict[int | str, tuple[Server, str, Variables | None]] = {}
+
 
 @dataclass
 class Node:
@@ -108,7 +111,15 @@ def start_agent(flags: str, address: int | str, env: Variables | None = None) ->
     """Starts an agent, and waits for its port or its socket."""
     agent = Server("agent", f"conclave agent {flags}", env)
     agent.wait_until(lambda: listens(address))
+    _AGENTS[address] = (agent, flags, env)
     return agent
+
+
+def restart_agent(address: int | str) -> Server:
+    """Stops the last agent on this port or socket, and starts it with the same flags."""
+    agent, flags, env = _AGENTS[address]
+    assert agent.stop() == 0
+    return start_agent(flags, address, env)
 
 
 def start_aws_agent(env: Variables | None = None, port: int = 7480) -> dict[str, str]:

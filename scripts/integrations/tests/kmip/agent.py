@@ -8,13 +8,16 @@ from pathlib import Path
 from integrations.harness.cluster import conclave, start_agent
 from integrations.harness.processes import DEADLINE_SECS, run
 
-from lib.harness.kmip import ACTIONS
+from lib.harness.kmip import ACTIONS, encode_get
 
 PAGE = "docs/integrations/kmip.md"
 # The sections of the guide that all its clients need.
 SETUP = ("Create the parent and the principal", "Create the certificates", "Start the agent", "Create a stored key")
 PORT = 5696
 PARENT = "alias/kmip"
+# The tag, the type and the length of two fields of a response.
+KEY_MATERIAL = bytes.fromhex("420043 08 00000020")
+RESULT_REASON = bytes.fromhex("42007e 05 00000004")
 
 
 def start_kmip_agent(cluster, env=None):
@@ -39,6 +42,18 @@ def connect(client="kmip-client"):
     tls = ssl.create_default_context(cafile="kmip-server.pem")
     tls.load_cert_chain(f"{client}.pem", f"{client}.key")
     return tls.wrap_socket(socket.create_connection(("127.0.0.1", PORT), DEADLINE_SECS), server_hostname="127.0.0.1")
+
+
+def get(uid: str, client: str = "kmip-client") -> bytes | int:
+    """Returns the bytes of an AES-256 key, or the result reason."""
+    with connect(client) as stream, stream.makefile("rb") as reader:
+        stream.sendall(encode_get(uid))
+        if not (header := reader.read(8)):
+            raise ConnectionError("the agent has closed the connection")
+        response = reader.read(int.from_bytes(header[4:]))
+    if KEY_MATERIAL in response:
+        return response.partition(KEY_MATERIAL)[2][:32]
+    return int.from_bytes(response.partition(RESULT_REASON)[2][:4])
 
 
 def add_library(name):

@@ -3,15 +3,10 @@
 import ssl
 from pathlib import Path
 
-from integrations.harness.cluster import Cluster, audit, conclave
+from integrations.harness.cluster import Cluster, audit, conclave, restart_agent
 from integrations.harness.processes import attempt, ok, refused, run
-from integrations.tests.kmip.agent import PARENT, connect, create_certificate, start_kmip_agent
+from integrations.tests.kmip.agent import PARENT, PORT, create_certificate, get, start_kmip_agent
 
-from lib.harness.kmip import encode_get
-
-# The tag, the type and the length of two fields of a response.
-KEY_MATERIAL = bytes.fromhex("420043 08 00000020")
-RESULT_REASON = bytes.fromhex("42007e 05 00000004")
 ITEM_NOT_FOUND = 0x01
 PERMISSION_DENIED = 0x0C
 
@@ -43,16 +38,20 @@ def main() -> None:
     ok("a disabled parent cuts the client off, and the value outlives a rotation and the leader")
 
     check_messages(principal, uid)
+    agent = restart_agent(PORT)
+    agent.wait_until(lambda: "cannot be used now" in agent.output())
+    assert get(uid) in (ITEM_NOT_FOUND, PERMISSION_DENIED)
+    ok("the agent starts again while its parent awaits deletion")
 
 
 def check_messages(principal: dict[str, str], uid: str) -> None:
     warnings = [line for line in Path("agent.log").read_text().splitlines() if PARENT in line]
     assert len(warnings) == 1 and "name the parent by arn:" in warnings[0], warnings
     files = "--kmip-tls-cert kmip-server.pem --kmip-tls-key kmip-server.key --kmip-client kmip-client.pem"
-    agent = f"conclave agent --kmip-listen 127.0.0.1:0 {files} --kmip-key alias/absent"
+    agent = f"conclave agent --check --kmip-listen 127.0.0.1:0 {files} --kmip-key alias/absent"
     # The agent's own principal would get a denial, because it may not learn which other keys exist.
     refused(agent, "cannot serve KMIP with alias/absent: NotFoundException")
-    ok("an alias as the parent gets a warning, and a missing parent stops the agent")
+    ok("an alias as the parent gets a warning, and a missing parent fails the check")
 
     undelete = f"conclave stored-key undelete {PARENT} --id {uid}"
     assert "--deactivate" not in refused(undelete, "nothing to bring back", principal)
@@ -64,15 +63,3 @@ def check_messages(principal: dict[str, str], uid: str) -> None:
     deletion = attempt(f"conclave key schedule-deletion {PARENT} --days 7")
     assert deletion.returncode == 0 and "deleted with 1 stored key;" in deletion.stderr, deletion
     ok("refusals name the next step, and a deletion counts the stored keys")
-
-
-def get(uid: str, client: str = "kmip-client") -> bytes | int:
-    """Returns the bytes of an AES-256 key, or the result reason."""
-    with connect(client) as stream, stream.makefile("rb") as reader:
-        stream.sendall(encode_get(uid))
-        if not (header := reader.read(8)):
-            raise ConnectionError("the agent has closed the connection")
-        response = reader.read(int.from_bytes(header[4:]))
-    if KEY_MATERIAL in response:
-        return response.partition(KEY_MATERIAL)[2][:32]
-    return int.from_bytes(response.partition(RESULT_REASON)[2][:4])

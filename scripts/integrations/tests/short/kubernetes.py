@@ -5,7 +5,7 @@ import signal
 import stat
 
 import grpc
-from integrations.harness.cluster import Cluster, audit, conclave, start_agent
+from integrations.harness.cluster import Cluster, audit, conclave, restart_agent, start_agent
 from integrations.harness.processes import ok, refused, run, wait_for
 
 SOCKET = "/run/kms.sock"
@@ -85,3 +85,8 @@ def main():
     assert "disabled" in refusal("Decrypt", ciphertext, b"uid", key_id).details()
     wait_for("a bad status", lambda: b"disabled" in call("Status")[1])
     ok("a disabled key stops the next call, and Status names the cause")
+    restart_agent(SOCKET)
+    assert b"disabled" in call("Status")[1]
+    run(f"conclave key enable {key}")
+    assert call("Decrypt", ciphertext, b"uid", key_id) == [seed]
+    ok("the agent starts again with the disabled key, and serves once it is enabled")

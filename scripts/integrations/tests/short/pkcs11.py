@@ -13,10 +13,10 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
-from integrations.harness.cluster import Cluster, audit
+from integrations.harness.cluster import Cluster, audit, restart_agent
 from integrations.harness.processes import DEADLINE_SECS, ok, run
 from integrations.tests.support import pkcs11_library as p11
-from integrations.tests.support.pkcs11 import KEYS, count_entries, create_keys, serve
+from integrations.tests.support.pkcs11 import KEYS, SOCKET, count_entries, create_keys, serve
 from integrations.tests.support.pkcs11_library import Field, Library, Result, Session, field, result_of
 
 NEEDS = [p11.LIBRARY]
@@ -54,6 +54,10 @@ def check(rounds: int) -> None:
     run("conclave key disable p384")
     assert result_of(sessions["p384"].sign, ECDSA, DIGEST) == Result.FUNCTION_REJECTED
     agent.wait_until(lambda: "cannot use p384: DisabledException" in agent.output())
+    run("conclave alias delete alias/k256")
+    agent = restart_agent(SOCKET)
+    sign_ecdsa(sessions["p256"])
+    agent.wait_until(lambda: all(f"{label} has no token yet" in agent.output() for label in ("p384", "k256")))
     assert agent.stop() == 0
     assert result_of(sessions["p256"].sign, ECDSA, DIGEST) == Result.DEVICE_ERROR
     serve("p521", "p256")

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import hvac
-from integrations.harness.cluster import Cluster, audit
+from integrations.harness.cluster import Cluster, audit, restart_agent
 from integrations.harness.processes import ok, run, wait_for
 from integrations.harness.transit import encode, start_transit_agent
 from integrations.harness.web import send
@@ -27,6 +27,10 @@ def main():
     wait_for("the agent to report the outage", lambda: send("GET", f"{agent.url}/v1/sys/health").status == 503)
     assert client.sys.is_sealed()
     ok("without a ready node, the agent looks like a sealed Vault")
+    restart_agent(8100)
+    wait_for("the restarted agent to report the outage", client.sys.is_sealed)
+    assert client.is_authenticated()
+    ok("the agent starts again without a node, and keeps its token")
 
 
 def check_encryption(transit):

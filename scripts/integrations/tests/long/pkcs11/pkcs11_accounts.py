@@ -19,7 +19,7 @@ def main() -> None:
     owner, operator, application = (variables_of(cluster, name) for name in ("a.ada", "b.ada", "b.app"))
     shared = create_keys("p384", env=owner)["p384"]
     create_keys("p256", env=operator)
-    refused(f"conclave agent --pkcs11-socket {SOCKET} --pkcs11-key p384", "NotFoundException", application)
+    refused(f"conclave agent --check --pkcs11-socket {SOCKET} --pkcs11-key p384", "NotFoundException", application)
 
     own = {"Effect": "Allow", "Principal": {"AWS": IDS["a"]}, "Action": "kms:*", "Resource": "*"}
     guest = {"Effect": "Allow", "Principal": {"AWS": IDS["b"]}, "Action": ACTIONS, "Resource": "*"}
