@@ -82,17 +82,18 @@ fn a_jump_of_all_clocks_destroys_nothing_and_stops_nothing() {
     if !faults::ready() {
         return;
     }
-    let mut cluster = Cluster::start_with(NODES, &["--sigv4", "--domain-name", "eu"]);
+    let mut cluster = Cluster::start_with(NODES, &["--sigv4"]);
     schedule_backups(&cluster);
     let clocks = restart_with_fake_clocks(&mut cluster);
     let canaries = CanaryKeys::new(&cluster);
     let access_key = json(&mut cluster.command("access-key create", &[])).unwrap();
     let address = cluster.env()["CONCLAVE_SIGV4_ENDPOINTS"].rsplit("https://").next().unwrap();
+    let domain = cluster.status().unwrap()["domain"].as_str().unwrap().to_owned();
     let assert_service = |role: &str| {
         // Together, they take longer than the scheduler needs to believe the clocks.
         wait_for_backups(&cluster, 5);
         canaries.assert_unchanged(&cluster);
-        Listener::SigV4.call_at(&cluster, address, "eu", &access_key).unwrap();
+        Listener::SigV4.call_at(&cluster, address, &domain, &access_key).unwrap();
         let request = format!("access request {role} --for 1h --reason test");
         run(cluster.cli_as("key-user").args(cluster.command(&request, &[1, 2, 3]).get_args()));
     };
@@ -145,8 +146,8 @@ fn a_cluster_that_was_off_for_30_days_starts_normally() {
     shift_all(&clocks, 30 * DAY);
     cluster.extend_env(clocks[0].env());
     ids.iter().for_each(|id| cluster.restart(id));
-    let unsealed = cluster.enter_shares("n1", &[1]);
-    assert!(!String::from_utf8_lossy(&unsealed.stderr).contains("clock"), "{unsealed:?}");
+    let warning = submit_share(&cluster, "operator unseal", 1);
+    assert!(!warning.contains("clock"), "{warning}");
     cluster.unseal_all(&ids);
 
     wait_for_clock_problems(&cluster, &[]);
@@ -170,9 +171,8 @@ fn opening_under_a_wrong_clock_warns_and_the_standstill_fails_doctor_and_keeps_b
     shift_all(&clocks, 8 * DAY);
     cluster.restart("n1");
     for (line, share) in [("operator unseal", 1), ("operator unseal --all", 2)] {
-        let output = cluster.command(line, &[share]).output().unwrap();
-        let warning = String::from_utf8_lossy(&output.stderr);
-        assert!(warning.contains("s ahead of this machine's clock"), "{line}: {output:?}");
+        let warning = submit_share(&cluster, line, share);
+        assert!(warning.contains("s ahead of this machine's clock"), "{line}: {warning}");
     }
     cluster.unseal_all(&["n1"]);
 
@@ -250,6 +250,15 @@ fn a_paused_process_takes_nothing_back() {
 
 fn shift_all(clocks: &[Clock], seconds: i64) {
     clocks.iter().for_each(|clock| clock.shift(seconds).unwrap());
+}
+
+/// Runs the command `line` with one operator share, and returns its standard error.
+fn submit_share(cluster: &Cluster, line: &str, share: usize) -> String {
+    let mut command = cluster.cli();
+    command.args(line.split(' ')).arg("--share-file").arg(cluster.share_file(share));
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
 }
 
 /// Waits until `clock-wrong` has exactly these subjects. Returns the exit code and the report.
