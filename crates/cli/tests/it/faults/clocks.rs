@@ -105,6 +105,7 @@ fn a_jump_of_all_clocks_destroys_nothing_and_stops_nothing() {
     assert!(node["clock_ms"].as_u64().unwrap() > now_ms() + 7 * DAY_MS, "{node}");
     assert!(node["clock_held_ms"].as_u64().unwrap() > 7 * DAY_MS, "{node}");
     assert_service("auditor");
+    assert!(count_backups(&cluster, &cluster.dir.path().join("n1/backups")) >= 4);
 
     shift_all(&clocks, 0);
     wait_for_clock_problems(&cluster, &[]);
