@@ -1,6 +1,7 @@
 """One agent with all protocols, and a client for each."""
 
 import configparser
+import os
 import shlex
 import socket
 import ssl
@@ -25,6 +26,8 @@ class WholeAgent:
         self.cluster = Cluster("--nodes 1")
         key = conclave("key create")["key_id"]
         conclave("key create --alias signer --spec ECC_NIST_P256 --usage SIGN_VERIFY")
+        stored_keys = {"Effect": "Allow", "Action": "kms:*StoredKey*", "Resource": "*"}
+        os.environ.update(self.cluster.create_principal("all", "key-administrator", "key-user", statements=stored_keys))
         self._stored_key = conclave(f"stored-key create {key} --name disk")["stored_key_id"]
         for directory in ("pins", "sockets"):
             Path(directory).mkdir()
