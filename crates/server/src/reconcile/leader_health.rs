@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use conclave_replica::log::DiskSpace;
 
-use crate::admin::drain::{is_leader, transfer_leadership};
+use crate::admin::drain::{is_leader, probe_voters, transfer_leadership};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::tasks::Tasks;
@@ -26,9 +26,9 @@ pub(crate) struct LeaderHealth {
 impl LeaderHealth {
     /// Starts a leadership transfer in the background if this node is an unhealthy leader.
     pub(crate) fn check(&mut self, node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
-        let is_unhealthy = !hosted.is_open()
-            || node.gate.closed_reason().is_some()
-            || hosted.replica.status().disk_space != DiskSpace::Enough;
+        let is_serving = hosted.is_open() && node.gate.closed_reason().is_none();
+        let disk_space = hosted.replica.status().disk_space;
+        let is_unhealthy = !is_serving || disk_space != DiskSpace::Enough;
         hosted.replica.set_yield_leadership(is_unhealthy);
 
         if !is_unhealthy || !is_leader(hosted) {
@@ -43,6 +43,13 @@ impl LeaderHealth {
         self.last_attempt = Some(Instant::now());
         let (node, hosted) = (Arc::clone(node), Arc::clone(hosted));
         tasks.once("leadership transfer", async move {
+            // Equal disks fill together, and the leadership would then go round in a circle.
+            if is_serving
+                && disk_space == DiskSpace::Low
+                && !probe_voters(&node, &hosted, |_| true).await.iter().any(|it| it.is_healthy)
+            {
+                return;
+            }
             if let Err(reason) = transfer_leadership(&node, &hosted).await {
                 tracing::debug!(
                     reason,

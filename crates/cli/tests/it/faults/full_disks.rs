@@ -148,6 +148,8 @@ fn nodes_without_a_reserve_name_their_full_disks_and_stop_and_start() {
     disks.iter_mut().try_for_each(Disk::fill).unwrap();
     encrypt_often(&cluster, &used, &ALL, 3, 3);
     wait_for("the logs to wait", 5 * LONG, || {
+        let transfers = ALL.map(|id| cluster.log_of(id).matches("leadership transferred").count());
+        assert!(transfers.iter().all(|count| *count < 5), "the leadership circles: {transfers:?}");
         flood(&cluster, &used);
         let details =
             ALL.iter().filter_map(|id| Some(cluster.own_status(id)?["detail"].to_string()));
