@@ -114,6 +114,9 @@ async fn set(app: &App, mode: &str, adopt: bool) -> Result<(), CliError> {
     }
     app.show(&with_meta(json!({ "mode": mode }), &reply), |out| {
         write!(out, "{}", lines([("mode", mode.to_owned())]))?;
+        if adopt {
+            writeln!(out, "The leader has adopted its location as the repository.")?;
+        }
         match mode == off {
             true => writeln!(out, "From now on, make a backup after each new key and rotation."),
             false => writeln!(out, "Next, check `conclave backup journal status`."),
@@ -187,7 +190,8 @@ async fn show_status(app: &App) -> Result<(), CliError> {
     let mut json = journal::to_json(state);
     json["problems"] = json!(problems);
     app.show(&json, |out| {
-        write!(out, "{}", to_text(state))?;
+        let differs = FindingKind::JournalRepositoryDiffers.code();
+        write!(out, "{}", to_text(state, problems.iter().any(|it| it.code == differs)))?;
         for problem in &problems {
             writeln!(out, "\n{}\nNext: {}", printable(&problem.message), problem.next_step)?;
         }
@@ -195,7 +199,7 @@ async fn show_status(app: &App) -> Result<(), CliError> {
     })
 }
 
-fn to_text(state: &JournalStatus) -> String {
+fn to_text(state: &JournalStatus, is_location_wrong: bool) -> String {
     let mode = ("mode", state.mode.clone());
     if !is_on(state) {
         return lines([mode]);
@@ -212,6 +216,7 @@ fn to_text(state: &JournalStatus) -> String {
         true => {
             "due; the journal counts only after a scheduled backup, which needs [backup] on the nodes"
         }
+        false if is_location_wrong => "was made, but not every node finds it",
         false => "opens the journal",
     };
     let repository = match state.repository.as_str() {

@@ -51,6 +51,10 @@ pub(crate) async fn check_repository(host: DomainHost) {
             checked = None;
             continue;
         };
+        // The cause of a failed save may be the location, and this check has the advice for that.
+        if !node.findings.subjects(FindingKind::JournalFailing).is_empty() {
+            next_check = next_check.min(Instant::now() + RETRY_AFTER);
+        }
         if Instant::now() >= next_check || !checked.as_ref().is_some_and(|it| it.is_like(expected))
         {
             let pause = check_location(&host, access, expected).await;
