@@ -54,6 +54,18 @@ impl LinkedDomains {
     /// Writes until the other domain has used up the space that it had allocated in advance.
     fn fill_other_domain(&mut self) {
         self.disks[0].fill().unwrap();
+        // A domain on its reserve still serves its links, so that space must go too.
+        let reserve = self.other.domain_dir("n1").join("reserve");
+        let wait_for_finding = |kind: &str| {
+            eventually(kind, || {
+                let status = self.other.own_status("n1").unwrap_or_default().to_string();
+                require(status.contains(kind), &status)
+            })
+        };
+        wait_for_finding("disk-reserve-released");
+        fs::remove_file(reserve).unwrap();
+        wait_for_finding("disk-reserve-missing");
+        self.disks[0].fill().unwrap();
         let request = v1::EncryptRequest {
             key_id: self.key.clone(),
             plaintext: vec![0],
