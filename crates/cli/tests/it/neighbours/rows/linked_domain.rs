@@ -22,7 +22,8 @@ pub const ROW: Row = Row {
     start: || Box::new(LinkedDomains::start(nodes::start(""))),
     hangs: Cell::reports(&[BROKEN]),
     fails: Cell::reports(&[BROKEN]),
-    full: Cell::reports(&[BROKEN]),
+    // A greeting writes nothing, so the connection lasts while the changes wait.
+    full: Cell::reports(&[on_any_node("link-behind", OTHER)]),
     empty: Cell::reports(&[BROKEN]),
 };
 
