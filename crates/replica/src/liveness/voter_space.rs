@@ -26,6 +26,11 @@ impl VoterSpace {
         self.reports.lock().insert(member, (is_released, now));
     }
 
+    /// Whether `member` had released its reserve at its last report.
+    pub(crate) fn is_released(&self, member: RaftId) -> bool {
+        self.reports.lock().get(&member).is_some_and(|(is_released, _)| *is_released)
+    }
+
     /// The leader's verdict: the voters on their reserve, if no majority is left without them.
     /// `own_report` answers for the leader itself.
     pub(crate) fn judge(

@@ -96,11 +96,21 @@ impl ReplicaStatus {
 }
 
 /// The number of responsive voters beyond a majority, in the weakest of the voter sets.
+///
+/// A voter on its disk reserve does not count, because a quorum that needs it refuses ordinary
+/// requests. It counts again once they are refused anyway, since the way out may need restarts.
 fn count_spare_voters(core: &Core, voter_sets: &[BTreeSet<RaftId>]) -> Option<u32> {
-    let responds =
-        |id: &&RaftId| **id == core.own_id() || core.clock.has_fresh_sample(**id, Instant::now());
+    let is_restricted = !core.full_voters().is_empty();
+    let counts = |&&id: &&RaftId| {
+        let is_own = id == core.own_id();
+        let is_full = match is_own {
+            true => core.reserve.is_released(),
+            false => core.peers.voter_space.is_released(id),
+        };
+        (is_own || core.clock.has_fresh_sample(id, Instant::now())) && (is_restricted || !is_full)
+    };
     let spare = |voters: &BTreeSet<RaftId>| {
-        voters.iter().filter(responds).count().saturating_sub(voters.len() / 2 + 1)
+        voters.iter().filter(counts).count().saturating_sub(voters.len() / 2 + 1)
     };
     u32::try_from(voter_sets.iter().map(spare).min()?).ok()
 }

@@ -37,6 +37,7 @@ fn three_full_nodes_return_to_service_by_the_guide_without_more_space() {
     wait_for("the refusal", 5 * LONG, || flood(&cluster, &used).find(" are full"));
     ALL.iter().for_each(|id| wait_for_finding(&cluster, id, "service-restricted"));
     key(&cluster, &["disable", &leaked]).unwrap();
+    wait_for_spare_voters(&cluster, 1);
 
     let [diagnose, export, back_up, check, setting, archive, verify] = steps_of_the_guide();
     let report = shell(&cluster, "operator", &diagnose).output().unwrap();
@@ -113,8 +114,10 @@ fn one_full_disk_restricts_the_service_only_while_the_quorum_needs_it() {
     let mut cluster = Cluster::start(3);
     let _disks = cluster.move_to_disks(&["n3"]);
     let used = new_key(&cluster);
+    wait_for_spare_voters(&cluster, 1);
     leave_mib(&cluster, "n3", 8);
     wait_for_finding(&cluster, "n3", "disk-reserve-released");
+    wait_for_spare_voters(&cluster, 0);
     add_large_entries(&cluster, &used, &ALL, SEGMENT_ENTRIES + 100);
 
     let first_segment = cluster.domain_dir("n3").join("raft/00000001.seg");
@@ -278,6 +281,12 @@ fn wait_for_finding(cluster: &Cluster, id: &str, kind: &str) {
     wait_for(&format!("{kind} on {id}"), LONG, || {
         let is_wanted = |finding: &Value| finding["kind"] == kind;
         cluster.own_status(id)?["findings"].as_array()?.iter().any(is_wanted).then_some(())
+    });
+}
+
+fn wait_for_spare_voters(cluster: &Cluster, count: u32) {
+    wait_for(&format!("{count} spare voters"), LONG, || {
+        (cluster.status()?["spare_voters"] == count).then_some(())
     });
 }
 
