@@ -88,6 +88,10 @@ async fn fetch_next(core: &Arc<Core>, preferred: Option<RaftId>) -> Result<Optio
 }
 
 fn check_free_space(core: &Core) -> Result<(), String> {
+    // A large reserve frees more than the limit below, but archiving needs all of it.
+    if core.reserve.is_released() {
+        return Err("its disk is full, and it lives on its reserve".to_owned());
+    }
     let disk = rustix::fs::statvfs(core.config.audit_dir()).map_err(|error| error.to_string())?;
     match disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN {
         true => Err(format!("its disk has less than {} MiB left", FREE_BYTES_MIN >> 20)),

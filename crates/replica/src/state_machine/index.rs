@@ -65,14 +65,15 @@ impl BlobIndex {
             fixed: RwLock::default(),
             unreadable: Mutex::default(),
         };
-        // On a shared disk that is full, the logs need the rest.
-        index.reserve(free_bytes(dir).map_or(RESERVED_BYTES, |free| RESERVED_BYTES.min(free / 2)));
+        index.reserve();
         Ok(index)
     }
 
     /// Reserves disk space in advance. A failure is no error, because the Raft log reports a full
     /// disk.
-    fn reserve(&self, bytes: u64) {
+    fn reserve(&self) {
+        // On a shared disk that is full, the logs need the rest.
+        let bytes = free_bytes(&self.file).map_or(RESERVED_BYTES, |it| RESERVED_BYTES.min(it / 2));
         let reserved = no_follow().write(true).open(&self.file).and_then(|file| {
             let end = file.metadata()?.len();
             Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, bytes)?)
@@ -111,7 +112,7 @@ impl BlobIndex {
         self.db.insert(key, value)?;
         if self.unreserved.fetch_add(bytes, Ordering::Relaxed) > RESERVE_EVERY {
             self.unreserved.store(0, Ordering::Relaxed);
-            self.reserve(RESERVED_BYTES);
+            self.reserve();
         }
         Ok(())
     }

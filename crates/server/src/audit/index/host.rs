@@ -5,6 +5,7 @@ use std::ops::Range;
 use conclave_audit::index::{Disk, Host, IndexError};
 use conclave_crypto::{Entropy, Key, Secret, SystemEntropy};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
+use conclave_replica::ReserveState;
 use conclave_seal::Keyring;
 
 use crate::audit::index::files::IndexFiles;
@@ -18,7 +19,9 @@ pub(crate) struct IndexHost<'a> {
 
 impl<'a> IndexHost<'a> {
     pub(crate) fn new(hosted: &'a HostedDomain) -> Self {
-        Self { hosted, files: IndexFiles(hosted.dir.path.join("audit-index")) }
+        let is_disk_full = hosted.replica.reserve().state == ReserveState::Released;
+        let files = IndexFiles { dir: hosted.dir.path.join("audit-index"), is_disk_full };
+        Self { hosted, files }
     }
 
     fn with_keyring<T>(&self, work: impl FnOnce(&Keyring) -> T) -> Result<T, IndexError> {
