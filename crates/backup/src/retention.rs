@@ -98,9 +98,14 @@ impl Repository {
             }
         }
         let covered = journal.released_objects(self).await?;
+        // The store has dated the objects, and its clock may be far behind this machine's.
+        let snapshot = new.manifest.snapshot_object();
+        let stored_at = objects.iter().find(|(object, _)| *object == snapshot).map(|(_, at)| *at);
+        let orphans_end =
+            stored_at.and_then(|at| at.min(SystemTime::now()).checked_sub(ORPHAN_AGE));
         let mut unneeded = Vec::new();
         for (object, changed) in objects {
-            let is_orphan = changed < SystemTime::now() - ORPHAN_AGE && is_own_name(&object);
+            let is_orphan = orphans_end.is_some_and(|end| changed < end) && is_own_name(&object);
             let is_released = released.contains(&object) || covered.contains(&object);
             if !needed.contains(&object) && (is_released || is_orphan) {
                 unneeded.push(object);

@@ -17,6 +17,8 @@ pub struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
     /// The time of each upload, by key. An object without a time is years old.
     pub upload_times: BTreeMap<String, String>,
+    /// New uploads get no time, and so look years old.
+    pub has_slow_clock: bool,
     /// The parts of the unfinished uploads, by key and number.
     pub uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
     /// As Amazon S3 with a default retention: responses have versions, and uploads need a checksum.
@@ -147,7 +149,9 @@ impl Bucket {
         let now = rcgen::date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap_or_default();
         let (hour, minute, second) = now.to_hms();
         let time = format!("{}T{hour:02}:{minute:02}:{second:02}.000Z", now.date());
-        self.upload_times.insert(key.to_owned(), time);
+        if !self.has_slow_clock {
+            self.upload_times.insert(key.to_owned(), time);
+        }
         self.objects.insert(key.to_owned(), content);
     }
 

@@ -119,7 +119,13 @@ fn the_snapshot_of_an_unfinished_backup_stays_until_it_is_old() {
     create().unwrap();
     assert!(snapshots().contains(&unfinished));
 
+    // A store that dates everything to 2020 has a slow clock, or this machine has a fast one.
+    store.bucket().has_slow_clock = true;
     store.bucket().upload_times.clear();
+    create().unwrap();
+    assert!(snapshots().contains(&unfinished));
+
+    store.bucket().has_slow_clock = false;
     create().unwrap();
     assert!(!snapshots().contains(&unfinished));
     assert_eq!(verified(&cluster, &store, "eu").len(), 1);
