@@ -100,9 +100,9 @@ impl Repository {
         if let Some(recovery_ms) = recovery_ms.or(history.map(|it| it.recovery_ms)) {
             return Ok(Some(recovery_ms));
         }
-        let recovery = match self.download_snapshot(manifest).await {
+        let recovery = match self.verify_snapshot(manifest).await {
             Err(BackupError::Invalid { .. }) => return Ok(None),
-            downloaded => downloaded?.last_recovery(),
+            contents => contents?.last_recovery,
         };
         let log_indexes = recovery.log_index..=log_index;
         known.push(KnownHistory { domain, log_indexes, recovery_ms: recovery.time_ms });

@@ -7,16 +7,15 @@ use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_seal::membership::LastRecovery;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 
 use crate::error::{BackupError, Defect};
 use crate::journal::JournalCoverage;
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
-use crate::neighbours::{NODE_WAIT_MAX, call, scratch_neighbour};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
+use crate::scratch::{ScratchFile, ScratchReader};
 use crate::storage::blocking;
-use crate::verify::read_segment;
+use crate::verify::{SnapshotContents, read_segment};
 
 /// An open node: in this process for a scheduled backup, or behind the gRPC API.
 pub trait BackupSource: Sync {
@@ -77,10 +76,8 @@ impl Repository {
             written_bytes += file.len() as u64;
         }
         self.write(&manifest.snapshot_object(), snapshot).await?;
-        let downloaded = self.download_snapshot(manifest).await?;
-        let history = downloaded.last_recovery();
-        let coverage = downloaded.journal_coverage();
-        drop(downloaded);
+        let SnapshotContents { last_recovery: history, journal_coverage: coverage, .. } =
+            self.verify_snapshot(manifest).await?;
         let id = &manifest.id;
         self.write(&manifest_object(Root::Given, id), Cursor::new(&manifest_file)).await?;
         // Until now, the retention of another writer was free to delete a shared object.
@@ -111,16 +108,14 @@ async fn fetch_segment<S: BackupSource>(
 }
 
 /// Receives the snapshot into a temporary file, and the manifest into memory.
-async fn receive<S: BackupSource>(source: &S) -> Result<(tokio::fs::File, Vec<u8>), S::Error> {
+async fn receive<S: BackupSource>(source: &S) -> Result<(ScratchReader, Vec<u8>), S::Error> {
     let scratch = |error| S::Error::from(BackupError::Scratch(error));
-    let neighbour = scratch_neighbour(&std::env::temp_dir());
-    let file = call(&neighbour, NODE_WAIT_MAX, tempfile::tempfile).await.flatten();
-    let mut snapshot = tokio::fs::File::from_std(file.map_err(scratch)?);
+    let mut snapshot = ScratchFile::create(std::env::temp_dir()).await.map_err(scratch)?;
     let mut manifest = Vec::new();
     let mut chunks = source.create().await?;
     while let Some(chunk) = chunks.try_next().await? {
         match chunk {
-            Chunk::Snapshot(bytes) => snapshot.write_all(&bytes).await.map_err(scratch)?,
+            Chunk::Snapshot(bytes) => snapshot.append(&bytes).await.map_err(scratch)?,
             Chunk::Manifest(bytes) => manifest.extend(bytes),
         }
         if manifest.len() as u64 > MANIFEST_BYTES_MAX {
@@ -129,7 +124,5 @@ async fn receive<S: BackupSource>(source: &S) -> Result<(tokio::fs::File, Vec<u8
             );
         }
     }
-    snapshot.flush().await.map_err(scratch)?;
-    snapshot.rewind().await.map_err(scratch)?;
-    Ok((snapshot, manifest))
+    Ok((snapshot.into_reader().await.map_err(scratch)?, manifest))
 }

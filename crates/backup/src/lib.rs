@@ -41,6 +41,7 @@ mod retention;
 mod root;
 #[cfg(feature = "s3")]
 mod s3;
+mod scratch;
 mod storage;
 mod verify;
 

@@ -22,11 +22,6 @@ pub fn directory_neighbour(path: &Path) -> Neighbour {
     Neighbour::with_threads(name, DIRECTORY_THREADS_MAX)
 }
 
-/// The threads that create temporary files in `path`.
-pub(crate) fn scratch_neighbour(path: &Path) -> Neighbour {
-    Neighbour::at("the temporary directory", path)
-}
-
 /// Runs `work` on a thread of `neighbour`. If the work has begun but misses the neighbour's
 /// deadline, this goes on waiting, for `wait_max` in total.
 pub(crate) async fn call<T: Send + 'static>(
@@ -56,7 +51,7 @@ impl<T: Send + 'static> Handle<T> {
         Self(Some(open))
     }
 
-    /// Only for a neighbour's thread.
+    /// Only a neighbour's thread may make system calls with it.
     pub(crate) fn get(&self) -> &T {
         self.0.as_ref().expect("only the end of the handle takes the value")
     }

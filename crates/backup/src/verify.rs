@@ -1,9 +1,9 @@
 //! Reads every byte of a backup, and compares the bytes with the manifest.
 
 use std::collections::HashSet;
-use std::fs::{File, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_audit::check_chain_entry;
@@ -14,17 +14,21 @@ use conclave_seal::membership::{LastRecovery, Roster};
 use conclave_store::limits::SEGMENT_BYTES;
 use conclave_store::{AuditStart, MemoryStore, ReadError};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncBufReadExt;
 
 use crate::error::{BackupError, Defect};
 use crate::journal::JournalCoverage;
 use crate::manifest::{Manifest, Segment};
-use crate::neighbours::{NODE_WAIT_MAX, call, scratch_neighbour};
+use crate::neighbours::NODE_WAIT_MAX;
 use crate::repository::Repository;
+use crate::scratch::{ScratchDir, ScratchFile, scratch_neighbour};
 use crate::storage::blocking;
 
 /// A segment has up to [`SEGMENT_BYTES`] of frames, and a header.
 pub(crate) const SEGMENT_FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES;
+
+/// Far below the speed at which even a busy machine decodes a snapshot.
+const DECODE_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
 /// The segments that have passed verification. Backups share most of their segments.
 pub type VerifiedSegments = HashSet<Segment>;
@@ -42,7 +46,7 @@ pub struct DownloadedBackup {
 impl DownloadedBackup {
     /// The snapshot file.
     pub fn snapshot(&self) -> PathBuf {
-        self.dir.path().join("snapshot")
+        ScratchDir::snapshot_in(&self.dir)
     }
 
     /// The recovery that began the history of the backup.
@@ -61,6 +65,13 @@ impl DownloadedBackup {
     }
 }
 
+/// What a verified snapshot says about its domain.
+pub(crate) struct SnapshotContents {
+    keys: MemoryStore,
+    pub(crate) last_recovery: LastRecovery,
+    pub(crate) journal_coverage: JournalCoverage,
+}
+
 impl Repository {
     /// Verifies the snapshot, and all segments that are not in `verified` yet.
     ///
@@ -71,7 +82,7 @@ impl Repository {
         manifest: &Manifest,
         verified: &mut VerifiedSegments,
     ) -> Result<(), BackupError> {
-        self.download_snapshot(manifest).await?;
+        self.verify_snapshot(manifest).await?;
         self.verify_segments(manifest, verified).await
     }
 
@@ -84,7 +95,7 @@ impl Repository {
         manifest: &Manifest,
         verified: &mut VerifiedSegments,
     ) -> Result<(), BackupError> {
-        self.copy_snapshot(manifest, tokio::io::sink()).await?;
+        self.copy_snapshot(manifest, None).await?;
         self.verify_segments(manifest, verified).await
     }
 
@@ -124,19 +135,51 @@ impl Repository {
         &self,
         manifest: &Manifest,
     ) -> Result<DownloadedBackup, BackupError> {
-        let scratch = self.scratch.clone();
-        let neighbour = scratch_neighbour(&scratch);
-        let created = call(&neighbour, NODE_WAIT_MAX, move || {
-            let dir = tempfile::Builder::new()
-                .permissions(Permissions::from_mode(0o700))
-                .tempdir_in(scratch)?;
-            File::create(dir.path().join("snapshot")).map(|file| (dir, file))
-        });
-        let (dir, file) = created.await??;
-        let path = dir.path().join("snapshot");
-        self.copy_snapshot(manifest, tokio::fs::File::from_std(file)).await?;
-        let (domain, object) = (manifest.domain.0, manifest.snapshot_object());
-        let keys = blocking(move || read_keys(&path, domain)).await;
+        let (dir, contents) = self.copy_and_check_snapshot(manifest).await?;
+        let SnapshotContents { keys, last_recovery, journal_coverage } = contents;
+        Ok(DownloadedBackup { dir: dir.into_temp_dir(), keys, last_recovery, journal_coverage })
+    }
+
+    /// Like [`Repository::download_snapshot`], but keeps no copy, and so is safe in a running node.
+    pub(crate) async fn verify_snapshot(
+        &self,
+        manifest: &Manifest,
+    ) -> Result<SnapshotContents, BackupError> {
+        let (dir, contents) = self.copy_and_check_snapshot(manifest).await?;
+        dir.remove().await;
+        Ok(contents)
+    }
+
+    async fn copy_and_check_snapshot(
+        &self,
+        manifest: &Manifest,
+    ) -> Result<(ScratchDir, SnapshotContents), BackupError> {
+        let (dir, file) = ScratchDir::create(&self.scratch).await?;
+        let checked = async {
+            self.copy_snapshot(manifest, Some(file)).await?;
+            self.check_snapshot(manifest, dir.snapshot()).await
+        };
+        match checked.await {
+            Ok(contents) => Ok((dir, contents)),
+            Err(error) => {
+                dir.remove().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn check_snapshot(
+        &self,
+        manifest: &Manifest,
+        path: PathBuf,
+    ) -> Result<SnapshotContents, BackupError> {
+        let domain = manifest.domain.0;
+        let object = manifest.snapshot_object();
+        let decoding = Duration::from_secs(manifest.snapshot_bytes / DECODE_BYTES_PER_SECOND_MIN);
+        let neighbour = scratch_neighbour(&self.scratch);
+        let keys =
+            neighbour.call_within(NODE_WAIT_MAX + decoding, move || read_keys(&path, domain));
+        let keys = keys.await.map_err(io::Error::from)?;
         let keys = keys.map_err(|error| Defect::unreadable(&object, error).of(&manifest.id))?;
         let (state, checkpoint) = (keys.state(), &manifest.checkpoint);
         let found = (state.applied().0, state.head().size, state.head().hash, state.head().root());
@@ -153,7 +196,7 @@ impl Repository {
             Roster::read(&keys).map_err(unreadable)?.unwrap_or_default().last_recovery();
         let journal_coverage =
             JournalCoverage::read(&keys, manifest.log_index).map_err(unreadable)?;
-        Ok(DownloadedBackup { dir, keys, last_recovery, journal_coverage })
+        Ok(SnapshotContents { keys, last_recovery, journal_coverage })
     }
 
     /// Reads and verifies a segment.
@@ -175,7 +218,7 @@ impl Repository {
     async fn copy_snapshot(
         &self,
         manifest: &Manifest,
-        mut file: impl AsyncWrite + Unpin,
+        mut copy: Option<ScratchFile>,
     ) -> Result<(), BackupError> {
         let (object, invalid) =
             (manifest.snapshot_object(), |defect: Defect| defect.of(&manifest.id));
@@ -195,10 +238,14 @@ impl Repository {
                 break;
             }
             sha256.update(chunk);
-            file.write_all(chunk).await?;
+            if let Some(file) = &mut copy {
+                file.append(chunk).await?;
+            }
             reader.consume(len);
         }
-        file.flush().await?;
+        if let Some(file) = &mut copy {
+            file.flush().await?;
+        }
         if sha256.finish().as_ref() != manifest.snapshot_sha256 {
             return Err(invalid(Defect::altered(&object, "the SHA-256 differs from the manifest")));
         }
