@@ -60,7 +60,7 @@ enum Requirement {
     Adoption,
     /// The journal began under a version without identities. A location with this backup is adopted.
     Backup(VerifiedBackup),
-    /// The journal is new. A location is adopted, unless the node's backups have vanished from it.
+    /// The journal is new. A location is adopted, unless earlier backups have vanished from it.
     FirstUse {
         had_backups: bool,
     },
@@ -109,10 +109,15 @@ impl<'a> RepositoryAccess<'a> {
         }
     }
 
-    /// Like [`Self::open`], but adopts nothing.
+    /// Like [`Self::open`], but adopts nothing. A location with the recorded backup counts already,
+    /// because a leader of 0.4 never adopts one.
     pub(super) async fn open_adopted(&self) -> Result<Repository, AccessError> {
-        let repository = self.connect(&self.read_requirement()?.0).await?;
-        self.confirm(&repository).await?;
+        let (requirement, _) = self.read_requirement()?;
+        let repository = self.connect(&requirement).await?;
+        match requirement {
+            Requirement::Backup(_) => self.check(&repository, &requirement).await?,
+            _ => self.confirm(&repository).await?,
+        }
         Ok(repository)
     }
 
@@ -171,7 +176,7 @@ impl<'a> RepositoryAccess<'a> {
             Requirement::Backup(VerifiedBackup { id, location, .. }) => {
                 format!("the backup {id}, which was written to {location}")
             }
-            Requirement::FirstUse { had_backups: true } => "this node's earlier backups".to_owned(),
+            Requirement::FirstUse { had_backups: true } => "the earlier backups".to_owned(),
         };
         Some(AccessError::WrongLocation { location: self.location.to_string(), lacks })
     }
@@ -214,7 +219,9 @@ impl Requirement {
             return Ok(Self::Identity(adopted));
         }
         let backups = public::VERIFIED_BACKUPS.read(view)?.unwrap_or_default().backups;
-        let had_backups = backups.iter().any(|backup| backup.location == label);
+        // On a shared mount, one node makes nearly all backups.
+        let had_backups =
+            backups.iter().any(|it| without_node(&it.location) == without_node(label));
         let newest = backups.into_iter().rfind(|backup| backup.journal.is_some());
         Ok(newest.map_or(Self::FirstUse { had_backups }, Self::Backup))
     }
@@ -223,6 +230,11 @@ impl Requirement {
     fn is_settled(&self) -> bool {
         matches!(self, Self::Nothing | Self::Identity(_))
     }
+}
+
+/// The path in the label of a directory. Labels of buckets stay distinct.
+fn without_node(label: &str) -> Option<&str> {
+    label.split_once(':').map(|(_, path)| path)
 }
 
 #[cfg(test)]
@@ -250,8 +262,11 @@ mod tests {
 
         let own = VerifiedBackup { location: "n1:/backups".to_owned(), ..Default::default() };
         let base = VerifiedBackup { journal: Some(JournalBase::default()), ..Default::default() };
+        let at = |location: &str| VerifiedBackup { location: location.to_owned(), ..own.clone() };
         for (backups, expected) in [
             (vec![own.clone()], Requirement::FirstUse { had_backups: true }),
+            (vec![at("n2:/backups")], Requirement::FirstUse { had_backups: true }),
+            (vec![at("n1:/old"), at("/backups")], Requirement::FirstUse { had_backups: false }),
             (vec![base.clone(), own], Requirement::Backup(base)),
         ] {
             let record = Backups { backups, ..Backups::default() };
@@ -268,6 +283,23 @@ mod tests {
         {
             let record = Backups { repository: Some(repository), ..Backups::default() };
             assert_eq!(after(public::JOURNAL_REPOSITORY.id, record), expected);
+        }
+    }
+
+    #[test]
+    fn a_malformed_record_lets_no_location_count() {
+        let mode = JournalMode::Require.to_proto().into();
+        let journal = Some(JournalSettings { mode, starts: 1 });
+        let settings = Backups { journal, ..Backups::default() }.encode_to_vec();
+        for record in [
+            public::JOURNAL_SETTINGS.id,
+            public::JOURNAL_REPOSITORY.id,
+            public::VERIFIED_BACKUPS.id,
+        ] {
+            let mut store = MemoryStore::new([1; 16]);
+            store.write(vec![Write::put(public::JOURNAL_SETTINGS.id, settings.clone())]);
+            store.write(vec![Write::put(record, vec![0xff])]);
+            assert_eq!(Requirement::read(&store, "n1:/backups", 0).unwrap_err().record(), record);
         }
     }
 }

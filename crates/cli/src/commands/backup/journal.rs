@@ -60,10 +60,13 @@ fn describe_mode(mode: JournalMode) -> PossibleValue {
 async fn set(app: &App, mode: &str, adopt: bool) -> Result<(), CliError> {
     let (client, helper) = (app.client()?, app.client_without_request_id()?);
     let (off, require) = (JournalMode::Off.name(), JournalMode::Require.name());
-    // A status that fails must not stop the change.
-    let before = match mode == off {
-        true => None,
-        false => app.wait("waiting for the cluster", read_status(&helper)).await,
+    // A status that fails stops only `require`, because an outage is a reason to lower the mode.
+    let before = if mode == require {
+        Some(current_status(app, &helper).await?)
+    } else if mode == off {
+        None
+    } else {
+        app.wait("waiting for the cluster", read_status(&helper)).await
     };
     let earlier = before.as_ref().and_then(journal::of);
     let refuse = |cause: &str| {
@@ -96,6 +99,9 @@ async fn set(app: &App, mode: &str, adopt: bool) -> Result<(), CliError> {
                 let undo = SetBackupJournalRequest { mode: earlier.mode.clone(), adopt: false };
                 let undone = app.wait("lowering the mode again", helper.set_backup_journal(undo));
                 return Err(match undone.await {
+                    Ok(_) if adopt => refuse(&format!(
+                        "the leader was asked to adopt its location, which is not undone, but {cause}"
+                    )),
                     Ok(_) => refuse(&cause),
                     Err(error) => CliError::NotDone(format!(
                         "the mode is `require` now, but {cause}. Until then, run `conclave backup journal set follow`; lowering the mode has just failed: {error}"

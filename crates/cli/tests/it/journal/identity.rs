@@ -67,6 +67,7 @@ fn separate_directories_do_not_get_the_mode_require_and_the_wrong_nodes_are_name
         call(&format!("set {mode}")).unwrap();
         let refusal = call(attempt).unwrap_err();
         assert!(refusal.contains("is not the repository"), "{refusal}");
+        assert_eq!(refusal.contains("is not undone"), attempt.ends_with("--adopt"), "{refusal}");
         wait_for("the earlier mode", LONG, || (call("status").ok()?["mode"] == mode).then_some(()));
     }
     wait_for("findings on all nodes but the one with the repository", LONG, || {
