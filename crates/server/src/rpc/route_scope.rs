@@ -49,8 +49,12 @@ pub(super) async fn check_scope(
     let Some(hosted) = hosted else { return Ok(()) };
     let meta = CallMeta::of_any_age(&MetadataMap::from_headers(head.headers.clone()));
     let caller = identify(&meta.unwrap_or_else(|_| CallMeta::unknown()));
-    // A node that cannot read its records must still serve the operators.
-    let Ok(Some(account)) = find_further_account(&hosted, &caller) else { return Ok(()) };
+    let account = match find_further_account(&hosted, &caller) {
+        Ok(Some(account)) => account,
+        // The caller may be of any account. The status of another node still has this one's findings.
+        Err(error) if hosted.is_open() => return Err(error),
+        Ok(None) | Err(_) => return Ok(()),
+    };
     let RouteScope::Domain(action) = scope else {
         head.extensions.insert(FurtherAccount(account));
         return Ok(());
