@@ -113,6 +113,8 @@ fn parse(bytes: &[u8], domain: DomainId) -> Result<u64, String> {
     for (number, line) in (1..).zip(text.lines()) {
         let parsed = match line.split_whitespace().collect::<Vec<_>>()[..] {
             [] => continue,
+            // A full disk has cut an append within its id. The writer has warned, and tried again.
+            [torn] if torn.bytes().all(|byte| byte.is_ascii_hexdigit()) => continue,
             [id, ms] => id.parse::<DomainId>().ok().zip(ms.parse::<u64>().ok()),
             _ => None,
         };
@@ -134,6 +136,10 @@ mod tests {
         assert_eq!(parse(b"", own), Ok(0));
         let text = format!("\u{feff}{own} 7\r\n\r\n{other} 99\n  {own}\t9 \n{own} 8");
         assert_eq!(parse(text.as_bytes(), own), Ok(9));
+        let line = format!("\n{own} 1234\n");
+        for end in 0..line.len() {
+            assert_eq!(parse(format!("{}{line}", &line[..end]).as_bytes(), own), Ok(1234));
+        }
         for bad in ["hello".to_owned(), format!("{own} -1"), format!("{own} 1 2"), "x 1".into()] {
             assert_eq!(
                 parse(bad.as_bytes(), own).unwrap_err(),

@@ -81,6 +81,7 @@ use std::time::Duration;
 
 use conclave_api::xks::xks_router;
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
+use conclave_neighbour::Neighbour;
 use conclave_neighbour::stderr::flush_before_exit;
 use conclave_transport::{
     API_PROFILE, Listener, PEER_PROFILE, Quota, SIGV4_PROFILE, reserve_descriptors,
@@ -158,6 +159,14 @@ pub fn run_with_self_tests(
     let ended = catch_unwind(serving);
     flush_before_exit();
     ended.unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+async fn notify_systemd() {
+    let systemd = Neighbour::new("the socket in NOTIFY_SOCKET");
+    let sent = systemd.call(|| sd_notify::notify(&[sd_notify::NotifyState::Ready])).await;
+    if let Err(error) = sent.map_err(std::io::Error::from).flatten() {
+        warn!(%error, "cannot tell systemd that the node has started; check NOTIFY_SOCKET");
+    }
 }
 
 async fn serve(
@@ -260,9 +269,7 @@ async fn serve(
     let peers =
         tasks.listen("peer listener", conclave_transport::serve(peer_listener, peers, stopped));
     // A sealed node counts as started, because people unseal the node after `systemctl start`.
-    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
-        warn!(%error, "cannot tell systemd that the node has started; check NOTIFY_SOCKET");
-    }
+    tokio::spawn(notify_systemd());
     let ended = tokio::select! {
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),

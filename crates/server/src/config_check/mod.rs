@@ -43,6 +43,11 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     let config = Config::load(path)?;
     let material = &load_certificates(&config)?.active().material;
     let CheckedConfig { node, mut warnings } = check_start(&config, material)?;
+    if let Some(xks) = &config.xks
+        && let Some(text) = describe_expiry(&xks.load_certificate()?)
+    {
+        warnings.add("xks.cert", text);
+    }
     storage::check_folders(&config, &node, false, &mut warnings)?;
     storage::check_remote_targets(&config, &mut warnings);
     links::check_link_files(&config, &mut warnings);
@@ -67,11 +72,6 @@ pub(crate) fn check_start(config: &Config, own: &TlsMaterial) -> Result<CheckedC
     let (node, region) = (own.identity().name(), own.identity().region().map_or("", AsRef::as_ref));
     addresses::check_listeners(config, &mut warnings)?;
     check_hsm(config)?;
-    if let Some(xks) = &config.xks
-        && let Some(text) = describe_expiry(&xks.load_certificate()?)
-    {
-        warnings.add("xks.cert", text);
-    }
     storage::check_folders(config, node, true, &mut warnings)?;
     member::check_data_dir(config, (node, region), &mut warnings)?;
     Ok(CheckedConfig { node: node.to_owned(), warnings })

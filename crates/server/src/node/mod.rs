@@ -218,11 +218,15 @@ impl Node {
             findings,
             tasks,
         });
-        node.write_start_code()?;
         node.set_peer_router(None);
-        if let Some(domain) = domain {
-            node.bind_to(domain.domain_id)?;
-            node.host_domain(domain).await?;
+        match domain {
+            // A member may unseal itself, and on a full disk, it has to release its reserve first.
+            Some(domain) => {
+                node.bind_to(domain.domain_id)?;
+                node.host_domain(domain).await?;
+                node.publish_start_code().await;
+            }
+            None => node.write_start_code()?,
         }
         if let Some(joining) = joining {
             (node.hooks.start_joining)(&node, joining);

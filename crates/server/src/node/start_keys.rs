@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use crate::data_dir::error::DataDirError;
 use crate::data_dir::files::put_start_code;
+use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::{Node, StartKeys};
 
@@ -33,14 +34,16 @@ impl Node {
         self.publish_start_code().await;
     }
 
-    /// Writes the current code to its file, and logs a failure.
+    /// Writes the current code to its file, and reports a failure.
     pub(crate) async fn publish_start_code(self: &Arc<Self>) {
         let node = Arc::clone(self);
         let file = Neighbour::at("the start code file", &self.config.start_code_file);
         let written = file.call(move || node.write_start_code().map_err(|it| it.to_string())).await;
-        if let Err(error) = written.unwrap_or_else(|hanging| Err(hanging.to_string())) {
-            warn!(%error, "the file with the start code has an old code; restart this node");
+        let failure = written.unwrap_or_else(|hanging| Err(hanging.to_string())).err();
+        if let Some(error) = &failure {
+            warn!(%error, "cannot write the start code, so operators cannot unseal this node; repair the file, and restart the node");
         }
+        self.findings.set(FindingKind::JobFailing, "start code file", failure);
     }
 
     pub(super) fn write_start_code(&self) -> Result<(), DataDirError> {

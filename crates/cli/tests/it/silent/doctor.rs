@@ -177,3 +177,18 @@ fn exit_codes_are_true_for_a_missing_key_a_dead_node_and_an_empty_node() {
         assert_eq!(cli.output().unwrap().status.code(), Some(expected), "{command}");
     }
 }
+
+#[test]
+fn a_member_opens_without_its_start_code_file_and_doctor_names_the_file() {
+    let mut cluster = Cluster::start_with_hsms(1);
+    let file = cluster.node("n1").start_code_file();
+    cluster.terminate("n1");
+    fs::remove_file(&file).unwrap();
+    fs::create_dir_all(file.join("obstacle")).unwrap();
+    cluster.restart("n1");
+    cluster.wait_state("n1", "open");
+    key(&cluster, &["create"]).unwrap();
+    let report = doctor(cluster.cli(), &[]).1;
+    assert!(problems(&report).contains("job-failing n1"), "{report}");
+    assert!(report.to_string().contains("start_code_file"), "{report}");
+}
