@@ -203,6 +203,7 @@ fn one_fast_clock_does_not_keep_a_node_out() {
     let mut cluster = Cluster::start(NODES);
     let clocks = restart_with_fake_clocks(&mut cluster);
     clocks[node_index("n1")].shift(TWO_HOURS).unwrap();
+    cluster.accept_clocks(&["n1"]);
     cluster.wait_clock_offset("n1", TWO_HOURS);
     run(cluster.cli_at("n1").args(["--timeout", "60", "node", "remove", "n3"]));
     cluster.kill("n3");

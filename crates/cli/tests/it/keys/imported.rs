@@ -156,6 +156,7 @@ fn one_clock_expires_no_material_and_brings_none_back() {
     for leads in [false, true] {
         let ahead = if leads { cluster.leader() } else { cluster.follower() };
         clocks[node_index(&ahead)].shift(TWO_YEARS).unwrap();
+        cluster.accept_clock_as(&ahead, leads);
         cluster.wait_clock_offset(&ahead, TWO_YEARS);
         // Let the scheduler run several times. Its interval is a second, and every iteration here
         // takes a commit.

@@ -83,9 +83,7 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         let id = if leads { cluster.leader() } else { cluster.follower() };
         let number = id[1..].parse::<usize>().unwrap() - 1;
         clocks[number].shift(TWO_YEARS).unwrap();
-        if !leads {
-            cluster.accept_clocks(&[&id]);
-        }
+        cluster.accept_clock_as(&id, leads);
         cluster.wait_clock_offset(&id, TWO_YEARS);
         // Let the scheduler run several times. Its interval is a second, and every iteration here
         // takes a commit.

@@ -18,6 +18,20 @@ impl Cluster {
         }
     }
 
+    /// Lets only `id` accept its clock, and then makes it the leader if it `leads`, and otherwise
+    /// a follower.
+    pub fn accept_clock_as(&mut self, id: &str, leads: bool) {
+        self.accept_clocks(&[id]);
+        let mut drained = self.names();
+        drained.retain(|name| (name == id) != leads);
+        for verb in ["drain", "undrain"] {
+            for name in &drained {
+                run(self.cli().args(["node", verb, name]));
+            }
+        }
+        assert_eq!(self.leader() == id, leads);
+    }
+
     /// Waits until the node's log timestamps show a clock offset of `seconds`, to the hour. An
     /// empty connection provokes a debug log line.
     pub fn wait_clock_offset(&self, id: &str, seconds: i64) {
