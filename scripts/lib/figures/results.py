@@ -1,4 +1,4 @@
-"""The results of the parts of scripts/release, in the layout that scripts/lib/parts.sh describes."""
+"""The results of the parts of scripts/release, in the layout that scripts/runner/results.py describes."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,7 +30,7 @@ class Results:
         folder = self.folder / part
         if not (folder / "result").exists():
             raise FigureError(f"the part {part} has not run")
-        verdict, _seconds, _commit, digest = (folder / "result").read_text().split()
+        verdict, _seconds, _commit, digest, *_ = (folder / "result").read_text().split()
         if verdict != "passed":
             raise FigureError(f"the part {part} has failed")
         if digest != self.digest:

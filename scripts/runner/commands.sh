@@ -1,0 +1,165 @@
+# shellcheck shell=bash
+# The functions that the commands of table.py call. The runner sources this file before each command, and sets
+# `check_folder` to a directory for the check's files.
+
+. scripts/lib/tools.sh
+. scripts/lib/test-build.sh
+
+candidate="$target/candidate"
+
+# For scripts/test.
+
+# The build from source takes minutes.
+install_nextest() {
+  if have micromamba && micromamba create --yes --quiet --prefix "$tools/nextest" --override-channels --channel conda-forge cargo-nextest; then
+    mkdir -p "$tools/bin"
+    ln -sf "$tools/nextest/bin/cargo-nextest" "$tools/bin"
+  else
+    cargo install --locked cargo-nextest
+  fi
+}
+
+install_tools() {
+  have cargo || { echo "Rust is needed: install rustup, then run this again" >&2; exit 1; }
+  for part in rustfmt clippy; do
+    cargo "${part/rustfmt/fmt}" --version >/dev/null 2>&1 || rustup component add "$part"
+  done
+  local missing=()
+  have gcc || missing+=(gcc libc6-dev)
+  python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || missing+=(python3 python3-venv)
+  # For the policy simulator and the AWS SDK for JavaScript.
+  { have node && have npm; } || missing+=(nodejs npm)
+  [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
+  cargo nextest --version >/dev/null 2>&1 || install_nextest
+  # shellcheck source=/dev/null
+  . scripts/fault-tools
+}
+
+# Rust and gcc must build everything, so a call of another build tool fails the step.
+build_with_rust_and_gcc() {
+  local shims="$tools/forbidden"
+  rm -rf "$shims"
+  mkdir -p "$shims"
+  for tool in make cmake clang protoc; do
+    printf '#!/bin/sh\necho %s >> "%s/called"\nexit 1\n' "$tool" "$shims" >"$shims/$tool"
+    chmod +x "$shims/$tool"
+  done
+  PATH="$shims:$PATH" build_checks
+  if [ -e "$shims/called" ]; then
+    echo "The build needs Rust and gcc only, but called: $(sort -u "$shims/called" | tr '\n' ' ')" >&2
+    exit 1
+  fi
+}
+
+# [test_threads=COUNT] run_tests PROFILE [NAME...]
+run_tests() {
+  local report="target/nextest/$1/junit.xml" status=0
+  rm -f "$report"
+  # Half of a cluster test's time is waiting, so there are two threads for each core, and one for the group `waiting`.
+  nextest --profile "$1" --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" ${CONCLAVE_SHARD:+--partition "hash:$CONCLAVE_SHARD"} "${@:2}" 2>&1 | tee "${check_folder:?}/tests" || status=$?
+  printf '\nThe ten slowest tests, in seconds:\n'
+  sed -nE 's/^ +[A-Z-]+ \[ *([0-9.]+)s\] (\([^)]*\) )?/\1  /p' "$check_folder/tests" | sort -u | sort -rn | awk 'NR <= 10'
+  # nextest hides the output of a test that passes, even if the test has skipped a part.
+  sed -nE "s/&apos;/'/g; s/^( *<system-(out|err)>)?(!! .*)/\3/p" "$report"
+  return "$status"
+}
+
+# short_jepsen ARGUMENT...: runs the fault harness of the test build.
+short_jepsen() {
+  "$checks/jepsen" --conclave "$CONCLAVE_BIN" --out "$target/jepsen-short" "$@"
+}
+
+# Prints the path of a stand-in for the next version.
+next_version() {
+  if [ -n "${CONCLAVE_NEXT_BIN:-}" ]; then echo "$CONCLAVE_NEXT_BIN"; else scripts/build-next-version; fi
+}
+
+# For scripts/soak.
+
+# Prints the directory for the histories and the progress of the binary under test.
+soak_folder() {
+  local folder
+  folder="$target/soak/$(sha256sum "$CONCLAVE_BIN" | cut -c -12)"
+  mkdir -p "$folder"
+  echo "$folder"
+}
+
+# jepsen ARGUMENT...: runs the optimized fault harness.
+jepsen() {
+  [ "$CONCLAVE_BIN" = "$target/release/conclave" ] || build_drivers
+  "$target/release/jepsen" --conclave "$CONCLAVE_BIN" --out "$(soak_folder)" "$@"
+}
+
+# soak_tests FILTERSET [ARGUMENT...]: runs tests of the test build, whose nodes and commands are the binary under test.
+soak_tests() {
+  resumed_nextest "$(soak_folder)/${check_folder##*/}.unfinished" "$1" --profile soak "${@:2}"
+}
+
+# ignored_tests MODULE: runs the tests of a module of crates/cli/tests/it that need a second build or a long time.
+ignored_tests() {
+  nextest --profile soak --no-capture --run-ignored only --filterset "package(conclave-cli) and test(/^$1::/)"
+}
+
+# upgrade [NAME...]: rolling upgrades and downgrades, from releases to this build, and from this build to `next`.
+upgrade() {
+  local name binary releases=(crates/cli/tests/releases/*)
+  [ "$#" != 0 ] || set -- "${releases[@]##*/}" next
+  for name; do
+    if [ "$name" = next ]; then
+      binary="$(next_version)"
+      CONCLAVE_NEXT_BIN="$binary" ignored_tests operations::rolling_upgrade::next_version
+      continue
+    fi
+    binary="$(scripts/compatibility/build-release "$name")"
+    CONCLAVE_RELEASED_BIN="$binary" ignored_tests operations::rolling_upgrade::release
+    # The later releases have regions already.
+    [ "$name" = 822d0acf ] || continue
+    CONCLAVE_RELEASED_BIN="$binary" ignored_tests operations::rolling_upgrade::regions
+    CONCLAVE_RELEASED_BIN="$binary" ignored_tests regions::evidence
+  done
+}
+
+# For scripts/release.
+
+require_commit() {
+  [ -n "$(git status --porcelain -- Cargo.toml Cargo.lock crates proto)" ] || return 0
+  echo "The sources have uncommitted changes, so no commit would describe the binary. Commit them first." >&2
+  return 1
+}
+
+record_profile() {
+  require_commit
+  scripts/package --record "$candidate/conclave.profdata"
+}
+
+build_packages() {
+  require_commit
+  rm -rf "$CONCLAVE_PACKAGES" "$candidate/installed"
+  scripts/package --profile "$candidate/conclave.profdata" --out "$CONCLAVE_PACKAGES"
+  mkdir "$candidate/installed"
+  tar --extract --file "$CONCLAVE_PACKAGES"/*.tar.gz --directory "$candidate/installed" --strip-components 1
+  "$CONCLAVE_BIN" --version
+}
+
+build_next_version() {
+  local binary
+  binary="$(scripts/build-next-version)"
+  install -D "$binary" "$CONCLAVE_NEXT_BIN"
+}
+
+compare_with_peers() {
+  build_drivers
+  scripts/compare --package "$CONCLAVE_BIN" --load "$target/release/conclave-compare" --resume --out "$check_folder" "$@"
+}
+
+# The packages contain the manual, which has its figures only now.
+repack() {
+  local new="$candidate/repacked" file
+  rm -rf "$new"
+  scripts/package --repack "$CONCLAVE_BIN" --out "$new"
+  for file in bin/conclave lib/conclave/libconclave_pkcs11.so; do
+    tar --extract --to-stdout --wildcards --file "$new"/*.tar.gz "*/$file" | cmp - "$candidate/installed/$file"
+    dpkg-deb --fsys-tarfile "$new"/*.deb | tar --extract --to-stdout "./usr/$file" | cmp - "$candidate/installed/$file"
+  done
+  mv "$new"/* "$CONCLAVE_PACKAGES/"
+}

@@ -1,0 +1,46 @@
+"""The real rows of the short tier, with stand-ins for Cargo and for the programs that the rows call."""
+
+import re
+
+from runner import table
+from runner.tests.clone import SCRIPTS, CloneTest
+
+SUMMARY = "Summary [ 1.0s] 2 tests run: 2 passed"
+# Each stand-in notes its call, and fails if the call contains the text in FAIL.
+STAND_IN = 'echo "${0##*/} $*" >>"$WORK/ran"; [[ "${0##*/} $*" != *"${FAIL:-nothing}"* ]] || exit 1'
+CARGO = f"""
+if [[ "$*" == *checks* ]]; then
+  [ "$RUSTC_WORKSPACE_WRAPPER $CLIPPY_ARGS" = "$PWD/scripts/lib/checks-rustc -Dwarnings" ] || exit 1
+fi
+if [ "$1" = build ] && [ -n "${{USES_MAKE:-}}" ]; then make; fi
+if [ "$1 $2" = "nextest run" ]; then
+  mkdir -p target/nextest/short
+  echo '<system-err>!! A test skips a part' >target/nextest/short/junit.xml
+  echo '{SUMMARY}' >&2
+fi
+{STAND_IN}
+"""
+
+
+class ShortTier(CloneTest):
+    def setUp(self) -> None:
+        super().setUp()
+        for program in re.findall(r"(?:^|; )scripts/([\w/-]+)", "; ".join(check.command for check in table.SHORT)):
+            self.assertTrue((SCRIPTS / program).is_file(), program)
+            self.write_program(self.root / "scripts" / program, STAND_IN)
+        self.write_program(self.root / "target/checks/jepsen", STAND_IN)
+        self.write_program(self.work / "bin/cargo", CARGO)
+        # The copy must neither install anything nor run these tests again.
+        self.append("scripts/runner/commands.sh", "install_tools() { :; }\npython3() { :; }\n")
+
+    def test_all_rows_run_and_nextest_has_its_closing_line(self) -> None:
+        passed = [f"passed {check.name}\n" for check in table.SHORT]
+        self.expect("test", 0, None, re.escape(f"\n{SUMMARY}\n"), "!! tests: A test skips a part", *passed, CI="true")
+
+    def test_each_failure_fails_the_run(self) -> None:
+        failures = {"cargo fmt": "sources", "cargo build": "build", "nextest run": "tests", "gate check": "releases"}
+        for call, name in failures.items():
+            self.expect("test", 1, None, f"FAILED {name}\n", "FAILED in total", FAIL=call)
+
+    def test_a_build_that_calls_make_fails(self) -> None:
+        self.expect("test", 1, None, "but called: make", "not run tests", USES_MAKE="1")
