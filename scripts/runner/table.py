@@ -44,11 +44,9 @@ SOURCES = every(
     "python3 -m unittest discover --start-directory scripts/runner/tests --top-level-directory scripts",
     "scripts/docs/figures test",
     "scripts/year/run test",
-    "scripts/docs/check-book",
 )
 DOC_TESTS = "checks_cargo test --workspace --doc --locked --profile checks --quiet"
-GATE = ("scripts/compatibility/gate test", "scripts/compatibility/gate check", "scripts/migration/run check")
-PACKAGES = every("scripts/packaging/tests/payloads", "scripts/packaging/helm/test --short")
+GATE = every("scripts/compatibility/gate test", "scripts/compatibility/gate check", "scripts/migration/run check")
 # The harness would take the earlier verdicts.
 CLEAR_VERDICTS = 'rm -rf "$target/jepsen-short"'
 
@@ -63,17 +61,8 @@ SHORT = [
         needs_root=True,
         track="main",
     ),
-    Check(
-        "partitions",
-        "short_jepsen run --workload revocation --fault partition --nodes 3 --rounds 3",
-        needs_root=True,
-        track="main",
-    ),
     Check("integrations", "scripts/integrations/run --short", needs_root=True, track="main"),
-    Check("packages", PACKAGES, track="side"),
-    Check("releases", every(*GATE, "scripts/s3-backups"), track="side"),
-    Check("promotion", "short_jepsen regions --short promotion fencing", needs_root=True),
-    Check("haproxy", "scripts/checks/load-balancer"),
+    Check("releases", GATE, track="side"),
 ]
 
 # Both tiers. Each step has the machine alone, because unoptimized nodes miss their time limits beside other load.
@@ -81,7 +70,7 @@ STEPS = [
     Check(
         "sources",
         SOURCES,
-        "format, structure, links, rendered pages, the book, and the linters for scripts and the console",
+        "format, structure, links, rendered pages, and the linters for scripts and the console",
         uses_binary=False,
     ),
     Check("doc-tests", DOC_TESTS, "the examples in doc comments", uses_binary=False),
@@ -120,12 +109,14 @@ STEPS = [
         "the upgrade guide, with a stand-in for the next version",
         needs_root=True,
     ),
-    Check("packages", PACKAGES, "the contents of the packages, and the Helm chart's manifests"),
+    Check("book", "scripts/docs/check-book", "the links and the search of the book", uses_binary=False),
     Check(
-        "releases",
-        every(*GATE, "scripts/s3-backups"),
-        "the compatibility gate, the migration from 0.1, and backups in S3",
+        "packages",
+        every("scripts/packaging/tests/payloads", "scripts/packaging/helm/test --short"),
+        "the contents of the packages, and the Helm chart's manifests",
     ),
+    Check("releases", GATE, "the compatibility gate, and the migration from 0.1"),
+    Check("s3", "scripts/s3-backups", "backups in an S3 server"),
     Check(
         "systemd",
         "scripts/packaging/tests/lifecycle",
