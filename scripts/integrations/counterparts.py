@@ -10,6 +10,7 @@ import zipfile
 from pathlib import Path
 
 from integrations.harness.processes import REPOSITORY
+from lib.requirements import read_group
 
 # The package and the version of each program. PROGRAM@VERSION is a further version of a program.
 CONDA_FORGE = {
@@ -136,7 +137,7 @@ def _install_library(package: str, version: str, folder: Path) -> None:
         if package == "pykmip":
             pins = ["--no-deps", SQLALCHEMY]
         if package in SHARED_PINS:
-            pinned = (REPOSITORY / "crates/cli/tests/aws/requirements.txt").read_text().split()
+            pinned = read_group("aws-clients")
             pins = ["--no-deps", *(pin for pin in pinned if pin.startswith(SHARED_PINS[package]))]
         subprocess.run([sys.executable, *pip.split(), str(folder), f"{package}=={version}", *pins], check=True)
     elif shutil.which("npm"):

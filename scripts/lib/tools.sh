@@ -32,13 +32,13 @@ unpack_packages() (
   for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$tools"; done
 )
 
-# python_venv NAME REQUIREMENTS: prints the path of a virtual environment with these requirements.
+# python_venv GROUP: prints the path of a virtual environment with a group of scripts/pyproject.toml.
 python_venv() (
   venv="$tools/python/$1"
   mkdir -p "$tools/python"
   exec 9>"$venv.lock"
   flock 9
-  requirements="$(cat "$2")" || exit
+  requirements="$(python3 scripts/lib/requirements.py "$1")" || exit
   stamp="$(python3 --version) $requirements"
   if [ "$(cat "$venv/stamp" 2>/dev/null)" != "$stamp" ]; then
     python3 -m venv --clear "$venv" >&2 || exit
