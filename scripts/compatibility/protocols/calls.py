@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPSConnection
 
-from compatibility.harness.web import AccessKey, Response, sign_request
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
 from compatibility.surface.json_shapes import read_shape
 from lib.harness.client import Json
 from lib.harness.waiting import DEADLINE_SECS, wait_for
+from lib.harness.web import AccessKey, Response, sign_request
 
 # No field of a request takes this value.
 INVALID: Json = [[]]

@@ -2,8 +2,8 @@
 
 from contextlib import ExitStack
 
-from compatibility.harness import kmip
-from compatibility.harness.kmip import Items, Operation, Tag
+from compatibility import kmip
+from compatibility.kmip import Items, Operation, Tag
 from compatibility.protocols.calls import Calls
 from lib.harness import kmip as ttlv
 from lib.harness.client import Client

@@ -3,13 +3,12 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness import web
 from compatibility.protocols import kmip, kubernetes, pkcs11, sts, transit, xks
 from compatibility.protocols.calls import Calls, Server
 from compatibility.report import Report
 from compatibility.serving import start_serving
 from compatibility.surface.facts import Facts
-from lib.harness import ports
+from lib.harness import ports, web
 from lib.harness.dev import start_dev
 
 

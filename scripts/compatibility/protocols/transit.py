@@ -3,9 +3,9 @@
 import json
 from dataclasses import dataclass, replace
 
-from compatibility.harness.web import Response
 from compatibility.protocols.calls import Calls, Server, encode
 from lib.harness.client import Json
+from lib.harness.web import Response
 
 TEXT = encode(b"hello")
 BOUND = {"context": encode(b"table"), "associated_data": encode(b"row")}

@@ -1,7 +1,7 @@
 """Steps for principals, roles, policies, approvals and second factors."""
 
-from compatibility.harness import totp
 from compatibility.session.recorder import Recorder
+from lib.harness import totp
 from lib.harness.client import policy
 
 ALLOW_ENCRYPT = {"Sid": "Use", "Effect": "Allow", "Action": "kms:Encrypt"}

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
 
-from compatibility.harness import web
 from compatibility.session.recorder import Recorder
 from compatibility.surface.metrics import read_metrics
+from lib.harness import web
 from lib.harness.waiting import wait_for
 
 API_ROUTES = ["/healthz", "/readyz", "/metrics"]

@@ -1,6 +1,6 @@
 """Steps for stored keys."""
 
-from compatibility.harness.kmip import PARENT, PRINCIPAL, create_principal
+from compatibility.kmip import PARENT, PRINCIPAL, create_principal
 from compatibility.session.recorder import Recorder
 
 

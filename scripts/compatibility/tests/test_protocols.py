@@ -1,11 +1,11 @@
 import json
 import unittest
 
-from compatibility.harness.web import Response
 from compatibility.protocols.calls import Calls
 from compatibility.protocols.transit import Transit
 from compatibility.release import RELEASES, Release
 from compatibility.surface.json_shapes import compare_shapes
+from lib.harness.web import Response
 
 ROUTE = "POST transit/random"
 RELEASED = Release(RELEASES / "df26f7a1").read("protocols")

@@ -3,9 +3,8 @@
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from compatibility.harness.web import AccessKey, tls_context
-
 from lib.harness.client import Client
+from lib.harness.web import AccessKey, tls_context
 from year.clients.command_line import CommandLine
 from year.clients.protocol import Cipher
 from year.clients.sockets import Kmip, Kubernetes, Pkcs11

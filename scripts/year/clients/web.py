@@ -12,13 +12,13 @@ from http.client import HTTPException
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
-from compatibility.harness import web
-from compatibility.harness.web import AccessKey
 from compatibility.protocols import sts, xks
 from compatibility.protocols.calls import encode
 from compatibility.protocols.issuer import Issuer
 
+from lib.harness import web
 from lib.harness.client import Json
+from lib.harness.web import AccessKey
 from year.clients.protocol import TIMEOUT_SECS, Ciphertext, RefusedError, UnavailableError
 
 # The shortest that STS allows. A workload logs in again after half of it.

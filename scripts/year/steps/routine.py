@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from contextlib import closing
 
-from compatibility.harness import web
 from compatibility.protocols.calls import encode
 
+from lib.harness import web
 from lib.harness.client import Json
 from lib.harness.waiting import HarnessError, wait_for
 from year.clients.rights import Right

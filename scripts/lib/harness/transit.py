@@ -8,11 +8,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
-from compatibility.harness import web
-from compatibility.report import GateError
-from lib.harness import ports, processes
+from lib.harness import ports, processes, web
 from lib.harness.client import Client, Json
-from lib.harness.waiting import DEADLINE_SECS
+from lib.harness.waiting import DEADLINE_SECS, HarnessError
 
 
 @dataclass(frozen=True)
@@ -32,7 +30,7 @@ class Transit:
         """Posts a request that must succeed."""
         response = self.send(path, request)
         if "error" in response:
-            raise GateError(f"{path} failed: {response}")
+            raise HarnessError(f"{path} failed: {response}")
         return response
 
 
