@@ -16,8 +16,7 @@ const SEGMENT_ENTRIES_MIN: u64 = FREE_BYTES_MIN / 4096;
 pub(crate) async fn keep_reserve(core: Arc<Core>) {
     while tokio::time::timeout(POLL_INTERVAL, core.until_stopped()).await.is_err() {
         adjust_reserve(&core).await;
-        let reserve = core.reserve.status();
-        if core.reserve.is_released() && reserve.free_bytes < reserve.wanted_bytes / 2 {
+        if core.reserve.is_released() {
             compact_log(&core).await;
         }
     }
@@ -40,18 +39,22 @@ fn adjust_blocking(core: &Arc<Core>) {
     core.reserve.adjust(core.snapshots.bytes(), has_write_failed);
 }
 
-/// Purges the Raft log early, because it would outgrow the reserve before the next regular snapshot.
-/// A lagging follower then needs a snapshot, so this is the last resort.
+/// Purges the Raft log up to the snapshot. Otherwise the entries that it keeps for lagging followers
+/// could hold the space that an archiving has just freed, and no new entries would push them out.
+///
+/// With half the reserve left, also writes snapshots early, because the log would outgrow the
+/// reserve before the next regular one.
 async fn compact_log(core: &Core) {
     let metrics = core.metrics();
     let snapshot = metrics.snapshot.map_or(0, |id| id.index);
     let applied = metrics.last_applied.map_or(0, |id| id.index);
+    let reserve = core.reserve.status();
+    let has_full_segment = applied >= snapshot + SEGMENT_ENTRIES_MIN
+        || core.applied.unsnapshotted_bytes() >= FREE_BYTES_MIN;
     // The calls fail only if Raft has stopped.
     if metrics.purged.map_or(0, |id| id.index) < snapshot {
         let _ = core.raft.trigger().purge_log(snapshot).await;
-    } else if applied >= snapshot + SEGMENT_ENTRIES_MIN
-        || core.applied.unsnapshotted_bytes() >= FREE_BYTES_MIN
-    {
+    } else if has_full_segment && reserve.free_bytes < reserve.wanted_bytes / 2 {
         let _ = core.raft.trigger().snapshot().await;
     }
 }

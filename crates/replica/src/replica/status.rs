@@ -98,16 +98,14 @@ impl ReplicaStatus {
 /// The number of responsive voters beyond a majority, in the weakest of the voter sets.
 ///
 /// A voter on its disk reserve does not count, because a quorum that needs it refuses ordinary
-/// requests. It counts again once they are refused anyway, since the way out may need restarts.
+/// requests.
 fn count_spare_voters(core: &Core, voter_sets: &[BTreeSet<RaftId>]) -> Option<u32> {
-    let is_restricted = !core.full_voters().is_empty();
-    let counts = |&&id: &&RaftId| {
-        let is_own = id == core.own_id();
-        let is_full = match is_own {
-            true => core.reserve.is_released(),
-            false => core.peers.voter_space.is_released(id),
-        };
-        (is_own || core.clock.has_fresh_sample(id, Instant::now())) && (is_restricted || !is_full)
+    let counts = |&&id: &&RaftId| match id == core.own_id() {
+        true => !core.reserve.is_released(),
+        false => {
+            core.clock.has_fresh_sample(id, Instant::now())
+                && !core.peers.voter_space.is_released(id)
+        }
     };
     let spare = |voters: &BTreeSet<RaftId>| {
         voters.iter().filter(counts).count().saturating_sub(voters.len() / 2 + 1)

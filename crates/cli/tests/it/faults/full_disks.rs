@@ -37,7 +37,7 @@ fn three_full_nodes_return_to_service_by_the_guide_without_more_space() {
     wait_for("the refusal", 5 * LONG, || flood(&cluster, &used).find(" are full"));
     ALL.iter().for_each(|id| wait_for_finding(&cluster, id, "service-restricted"));
     key(&cluster, &["disable", &leaked]).unwrap();
-    wait_for_spare_voters(&cluster, 1);
+    wait_for_spare_voters(&cluster, 0);
 
     let [diagnose, export, back_up, check, setting, archive, verify] = steps_of_the_guide();
     let report = shell(&cluster, "operator", &diagnose).output().unwrap();
@@ -54,18 +54,38 @@ fn three_full_nodes_return_to_service_by_the_guide_without_more_space() {
     }
     let refusal = flood(&cluster, &used);
     assert!(refusal.contains("are full, so the cluster refuses Encrypt"), "{refusal}");
-    wait_for("the archiving", 5 * LONG, || {
-        let output = shell(&cluster, "operator", &archive).output().unwrap();
-        let is_early = String::from_utf8_lossy(&output.stderr).contains("yet to verify");
-        assert!(output.status.success() || is_early, "{output:?}");
-        output.status.success().then_some(())
-    });
+    archive_once_verified(&cluster, &archive);
 
     encrypt_often(&cluster, &used, &ALL, 3, 3);
     ALL.iter().for_each(|id| wait_for_reserve(&cluster, id));
     run(&mut shell(&cluster, "auditor", &verify));
     assert_eq!(state_of(&cluster, &leaked), "Disabled");
     assert!(audited(&cluster, "AddAuditKey").is_empty(), "a segment has brought an entry key");
+}
+
+/// Here the audit log alone frees too little, and no new entries push the old ones out of the Raft
+/// log.
+#[test]
+fn archiving_on_a_full_disk_also_frees_the_raft_log() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(1);
+    edit_config(&cluster, "n1", |config| format!("{config}\n[audit]\nretention_days_min = 0\n"));
+    let _disks = cluster.move_to_disks(&["n1"]);
+    let used = new_key(&cluster);
+    add_large_entries(&cluster, &used, &["n1"], 3 * SEGMENT_ENTRIES + 100);
+    leave_mib(&cluster, "n1", 12);
+    wait_for_finding(&cluster, "n1", "service-restricted");
+    leave_mib(&cluster, "n1", 60);
+
+    let [_, export, back_up, _, _, archive, _] = steps_of_the_guide();
+    run(&mut shell(&cluster, "auditor", &export));
+    run(&mut shell(&cluster, "operator", &back_up));
+    assert!(flood(&cluster, &used).contains("the disk of n1 is full"));
+    archive_once_verified(&cluster, &archive);
+    wait_for_reserve(&cluster, "n1");
+    encrypt_often(&cluster, &used, &["n1"], 1, 1);
 }
 
 #[test]
@@ -234,6 +254,15 @@ fn steps_of_the_guide() -> [String; 7] {
     let guide = fs::read_to_string(document("guides/full-disks.md")).unwrap();
     let block = Regex::new("```(?:sh|toml)\n([^`]*)```").unwrap();
     Vec::from_iter(block.captures_iter(&guide).map(|it| it[1].to_owned())).try_into().unwrap()
+}
+
+fn archive_once_verified(cluster: &Cluster, archive: &str) {
+    wait_for("the archiving", 5 * LONG, || {
+        let output = shell(cluster, "operator", archive).output().unwrap();
+        let is_early = String::from_utf8_lossy(&output.stderr).contains("yet to verify");
+        assert!(output.status.success() || is_early, "{output:?}");
+        output.status.success().then_some(())
+    });
 }
 
 fn shell(cluster: &Cluster, role: &str, script: &str) -> Command {
