@@ -13,6 +13,7 @@ mod expected;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use conclave_input::time::now_ms;
@@ -58,6 +59,8 @@ pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
     /// `None` while the node is sealed.
     expected: Mutex<Option<ExpectedTime>>,
+    /// Whether the last reading was held, so that the log has each jump once.
+    is_held: AtomicBool,
     samples: Mutex<BTreeMap<RaftId, ClockSample>>,
     last_timestamp: Mutex<Option<ClockSample>>,
     steady: Mutex<WindowedMin>,
@@ -81,6 +84,7 @@ impl ClusterClock {
         Self {
             wall,
             expected: Mutex::default(),
+            is_held: AtomicBool::new(false),
             samples: Mutex::default(),
             last_timestamp: Mutex::default(),
             steady: Mutex::default(),
@@ -106,7 +110,22 @@ impl ClusterClock {
         let mut expected = lock(&self.expected);
         let now = self.read();
         let own = expected.as_mut().map_or(now.wall, |expected| expected.limit(now));
-        ClockStatus { wall_ms: millis(now.wall), held_ms: millis(now.wall - own), timestamp_ms }
+        let held = now.wall - own;
+        self.log_jump(held);
+        ClockStatus { wall_ms: millis(now.wall), held_ms: millis(held), timestamp_ms }
+    }
+
+    /// A short jump is over before anybody runs `doctor`, so the log is its only trace.
+    fn log_jump(&self, held: Duration) {
+        let is_held = held > TOLERANCE;
+        match (self.is_held.swap(is_held, Ordering::Relaxed), is_held) {
+            (false, true) => tracing::warn!(
+                seconds = held.as_secs(),
+                "this node's clock has jumped ahead, and the node does not follow it: check the time source"
+            ),
+            (true, false) => tracing::info!("this node no longer holds its clock back"),
+            _ => {}
+        }
     }
 
     /// Whether the cluster time is unknown, or differs from the wall clock.

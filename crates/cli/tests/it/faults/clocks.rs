@@ -110,6 +110,8 @@ fn a_jump_of_all_clocks_destroys_nothing_and_stops_nothing() {
     shift_all(&clocks, 0);
     wait_for_clock_problems(&cluster, &[]);
     assert_service("key-administrator");
+    let log = cluster.log_of("n1");
+    assert!(log.contains("clock has jumped ahead") && log.contains("no longer holds its clock"));
 }
 
 /// To the nodes, a pause that their hypervisor hides looks like a jump.
