@@ -188,7 +188,10 @@ fn a_member_opens_without_its_start_code_file_and_doctor_names_the_file() {
     cluster.restart("n1");
     cluster.wait_state("n1", "open");
     key(&cluster, &["create"]).unwrap();
-    let report = doctor(cluster.cli(), &[]).1;
-    assert!(problems(&report).contains("job-failing n1"), "{report}");
+    // A job counts as failing only after a minute.
+    let report = wait_for("the finding", 5 * LONG, || {
+        let report = doctor(cluster.cli(), &[]).1;
+        problems(&report).contains("job-failing n1").then_some(report)
+    });
     assert!(report.to_string().contains("start_code_file"), "{report}");
 }
