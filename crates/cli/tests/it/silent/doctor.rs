@@ -191,7 +191,7 @@ fn a_member_opens_without_its_start_code_file_and_doctor_names_the_file() {
     // A job counts as failing only after a minute.
     let report = wait_for("the finding", 5 * LONG, || {
         let report = doctor(cluster.cli(), &[]).1;
-        problems(&report).contains("job-failing n1").then_some(report)
+        problems(&report).contains("job-failing n1 start code file").then_some(report)
     });
     assert!(report.to_string().contains("start_code_file"), "{report}");
 }
