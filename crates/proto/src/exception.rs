@@ -4,6 +4,7 @@
 /// record) contains the number, so never reuse a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
+#[expect(missing_docs, reason = "AWS KMS documents the exceptions")]
 pub enum Exception {
     /// The default value in the idempotency record of a successful request.
     Unspecified = 0,

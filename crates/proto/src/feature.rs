@@ -38,20 +38,29 @@ macro_rules! define_features {
 define_features! {
     /// A Deny also applies where it would apply in AWS.
     AwsDenies: 2, "AWS's meaning of a Deny";
+    /// The ARN of a grant's role may have a path.
     RolePaths: 2, "a grant for a role with a path";
     /// Allowed regions, survival goals and standbys.
     Regions: 3, "a list of allowed regions";
+    /// After a recovery, only operators get through until they release the clients.
     ClientHolds: 3, "a client hold";
+    /// Rules that pin keys to regions.
     ResidencyRules: 3, "a residency rule";
+    /// Linked domains, and the replicas of multi-region keys.
     Links: 4, "a link or a replica";
     /// Revocation, the inventory and the issuing CA.
     Certificates: 5, "the management of certificates";
+    /// A key in another KMS protects a node's share.
     KmsSeal: 5, "the seal kms";
+    /// Temporary credentials in exchange for an OIDC token.
     WorkloadIdentity: 6, "workload identity";
+    /// Keys that are reserved for a service.
     ManagedKeys: 6, "a managed key";
+    /// Keys from Vault's transit engine.
     TransitImport: 6, "the import of a transit key";
     /// The access keys and the condition keys of XKS.
     Xks: 6, "an external key store";
+    /// A shorter encoding of audit entries.
     PackedEntries: 7, "a packed audit entry";
     /// A node may lack the older audit history. An older version would refuse its own disk after a
     /// downgrade, and would remove a member without counting the complete copies.

@@ -2,8 +2,6 @@
 //!
 //! The sources are in `proto/`. Messages with secrets or confidential names get a redacted `Debug`.
 //! `build.rs` adds the JSON form of the AWS API to the messages of the key service.
-#![allow(missing_docs, unreachable_pub, reason = "generated from proto/, which has the comments")]
-#![allow(clippy::all, reason = "generated")]
 
 pub mod codec;
 mod exception;
@@ -22,6 +20,8 @@ pub mod unknown_fields;
 
 // The nesting follows the packages, because generated code reaches sibling packages through
 // `super`.
+#[allow(missing_docs, unreachable_pub, reason = "generated from proto/, which has the comments")]
+#[allow(clippy::all, reason = "generated")]
 mod conclave {
     pub mod audit {
         pub mod v1 {

@@ -38,14 +38,17 @@ text_enum! {
 macro_rules! with_state {
     ($($message:ty),*) => {$(
         impl $message {
+            /// `None` for a state that this version does not know.
             pub fn node_state(&self) -> Option<NodeState> {
                 NodeState::parse(&self.state)
             }
 
+            /// Whether the node reports `state`.
             pub fn is_in(&self, state: NodeState) -> bool {
                 self.state == state.as_str()
             }
 
+            /// Whether the node has the root key.
             pub fn is_open(&self) -> bool {
                 self.is_in(NodeState::Open)
             }
@@ -55,10 +58,12 @@ macro_rules! with_state {
 with_state!(NodeStatus, NodeStatusResponse, UnsealProgress);
 
 impl NodeStatus {
+    /// Whether the node reports `role`.
     pub fn has_role(&self, role: MemberRole) -> bool {
         MemberRole::parse(&self.role) == Some(role)
     }
 
+    /// Whether the node votes, and holds a share of the root key.
     pub fn is_voter(&self) -> bool {
         self.has_role(MemberRole::Voter)
     }

@@ -8,10 +8,15 @@ pub const CAUSE_HEADER: &str = "conclave-cause";
 text_enum! {
     /// Why a node has refused a request, for the cases in which a client takes another step.
     RefusalCause {
+        /// The key does not exist.
         UnknownKey = "unknown-key",
+        /// The key has no material with this id.
         UnknownKeyMaterial = "unknown-key-material",
+        /// The alias does not exist.
         UnknownAlias = "unknown-alias",
+        /// The key has no such grant.
         UnknownGrant = "unknown-grant",
+        /// The principal does not exist.
         UnknownPrincipal = "unknown-principal",
         /// The material of an import does not fit the key.
         UnusableMaterial = "unusable-material",

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+#[allow(clippy::single_range_in_vec_init, reason = "generated lists of reserved ranges")]
 static SCHEMAS: &[Schema] = include!(concat!(env!("OUT_DIR"), "/schema.rs"));
 
 /// The fields of a message.

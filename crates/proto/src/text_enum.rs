@@ -13,6 +13,7 @@ macro_rules! text_enum {
         }
 
         impl $name {
+            /// The text in messages.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*

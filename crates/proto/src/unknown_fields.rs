@@ -5,7 +5,7 @@
 //! on the encoded bytes: each message of the replacement gets the unknown fields of its
 //! *predecessor*, the message that describes the same object in the old record. The predecessor is
 //!
-//! - for a type in [`IDENTITIES`], the message with equal identity fields, anywhere in the record;
+//! - for a type in `IDENTITIES`, the message with equal identity fields, anywhere in the record;
 //! - for another element of a list, the element of the same list with an equal field 1;
 //! - for all other messages, the message in the same place.
 //!
