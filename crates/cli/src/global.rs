@@ -1,22 +1,17 @@
 //! The options that every command accepts.
 
-use std::env::var_os;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use conclave_client::settings::variables;
+pub(crate) use conclave_client::settings::variables::find_ignored_domain_variable;
 use conclave_client::{Endpoint, EndpointError, RequestId};
 use conclave_pki::domain::DomainId;
 
 use crate::output::Format;
 use crate::time::{SECOND, count_of};
-
-const DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DOMAIN_ID";
-/// The hidden alias of [`DOMAIN_ID_VARIABLE`], for programs written against release 822d0acf.
-const OLD_DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DOMAIN";
-/// The id that `conclave dev` has put into both variables. A script may change either of the two.
-pub(crate) const DEV_DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DEV_DOMAIN_ID";
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
@@ -26,32 +21,32 @@ pub(crate) struct GlobalOptions {
     pub(crate) typed: TypedArguments,
     /// The domain to call, from the file of profiles. By default, the domain in the key's ARN, or
     /// else --endpoints.
-    #[arg(long, env = "CONCLAVE_PROFILE", global = true, value_name = "NAME")]
+    #[arg(long, env = variables::PROFILE, global = true, value_name = "NAME")]
     profile: Option<String>,
     /// A TOML file with the endpoints, the id and the certificates of each domain.
-    #[arg(long, env = "CONCLAVE_PROFILES", global = true, value_name = "FILE")]
+    #[arg(long, env = variables::PROFILES, global = true, value_name = "FILE")]
     profiles: Option<OsString>,
     /// API addresses of the nodes, comma-separated (https://HOST:PORT).
-    #[arg(long, env = "CONCLAVE_ENDPOINTS", global = true, value_name = "URL,…")]
+    #[arg(long, env = variables::ENDPOINTS, global = true, value_name = "URL,…")]
     pub(crate) endpoints: Option<String>,
     /// The domain id from `operator init`. Only open nodes of the domain get requests.
-    #[arg(long, env = DOMAIN_ID_VARIABLE, global = true, value_name = "ID")]
+    #[arg(long, env = variables::DOMAIN_ID, global = true, value_name = "ID")]
     pub(crate) domain_id: Option<DomainId>,
     /// A file that remembers recoveries and promotions, so that no later run uses the old nodes.
-    #[arg(long, env = "CONCLAVE_RECOVERY_FILE", global = true, value_name = "FILE")]
+    #[arg(long, env = variables::RECOVERY_FILE, global = true, value_name = "FILE")]
     pub(crate) recovery_file: Option<PathBuf>,
     /// The cluster's CA certificate.
-    #[arg(long, env = "CONCLAVE_CA_CERT", global = true, value_name = "FILE")]
+    #[arg(long, env = variables::CA_CERT, global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,
     /// The client certificate, which identifies the principal.
-    #[arg(long, env = "CONCLAVE_CLIENT_CERT", global = true, value_name = "FILE")]
+    #[arg(long, env = variables::CLIENT_CERT, global = true, value_name = "FILE")]
     pub(crate) client_cert: Option<PathBuf>,
     /// The private key of the client certificate.
-    #[arg(long, env = "CONCLAVE_CLIENT_KEY", global = true, value_name = "FILE")]
+    #[arg(long, env = variables::CLIENT_KEY, global = true, value_name = "FILE")]
     pub(crate) client_key: Option<PathBuf>,
     /// Temporary credentials from `conclave login`, instead of a certificate. The endpoints must be
     /// SigV4 listeners.
-    #[arg(long, env = "CONCLAVE_SESSION_FILE", global = true, value_name = "FILE")]
+    #[arg(long, env = variables::SESSION_FILE, global = true, value_name = "FILE")]
     session_file: Option<OsString>,
 
     /// The audit verifier key from `operator init` (NAME+ID+BASE64).
@@ -87,32 +82,25 @@ impl GlobalOptions {
     }
 
     pub(crate) fn parse_endpoints(&self) -> Result<Vec<Endpoint>, EndpointError> {
-        let text = self.endpoints.as_deref().unwrap_or_default();
-        text.split(',').filter(|part| !part.trim().is_empty()).map(str::parse).collect()
+        variables::parse_endpoints(self.endpoints.as_deref().unwrap_or_default())
+    }
+
+    /// Whether any flag or variable says how to reach a cluster.
+    pub(crate) fn has_connection_settings(&self) -> bool {
+        let files = [&self.ca_cert, &self.client_cert, &self.client_key];
+        files.iter().any(|file| file.is_some())
+            || self.endpoints.as_ref().is_some_and(|text| !text.is_empty())
+            || self.profiles_path().is_some()
     }
 }
 
 /// Lets `--domain-id` read the old variable unless the new variable has a value. clap has no aliases
 /// for variables.
 pub(crate) fn choose_domain_variable(command: Command) -> Command {
-    if chosen_id(DOMAIN_ID_VARIABLE).is_some() {
-        return command;
+    match variables::choose_domain_variable() {
+        variables::DOMAIN_ID => command,
+        old => command.mut_arg("domain_id", |arg| arg.env(old)),
     }
-    command.mut_arg("domain_id", |arg| arg.env(OLD_DOMAIN_ID_VARIABLE))
-}
-
-/// A warning if the two variables have different ids.
-pub(crate) fn find_ignored_domain_variable() -> Option<String> {
-    let (new, old) = (DOMAIN_ID_VARIABLE, OLD_DOMAIN_ID_VARIABLE);
-    let [id, old_id] = [new, old].map(chosen_id);
-    let is_same = id?.eq_ignore_ascii_case(old_id?);
-    (!is_same).then(|| format!("{old} is ignored, because {new} has another id; unset {old}"))
-}
-
-/// The id in a variable, unless the id comes from `conclave dev`.
-fn chosen_id(variable: &str) -> Option<OsString> {
-    var_os(variable)
-        .filter(|id| !id.is_empty() && var_os(DEV_DOMAIN_ID_VARIABLE).as_ref() != Some(id))
 }
 
 /// The flags that say how to reach a single domain.

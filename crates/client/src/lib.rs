@@ -9,20 +9,17 @@
 //! The client has no cache, holds no keys, and follows no redirects between domains.
 //!
 //! ```
-//! use conclave_client::{Client, ClientConfig, TIMEOUT_DEFAULT};
-//! use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
-//! use conclave_proto::v1::EncryptRequest;
+//! use conclave_client::{Client, v1::EncryptRequest};
 //!
 //! async fn encrypt(plaintext: Vec<u8>) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
-//!     let files = TlsFiles { ca: "ca.pem".into(), cert: "app.pem".into(), key: "app.key".into() };
-//!     let tls = TlsMaterial::load(&files, &[IdentityKind::Client], std::time::SystemTime::now())?;
-//!     let endpoints = vec!["https://kms-1:7400".parse()?, "https://kms-2:7400".parse()?];
-//!     let domain = Some(std::env::var("CONCLAVE_DOMAIN_ID")?.parse()?);
-//!     let client = Client::new(ClientConfig { endpoints, domain, tls, timeout: TIMEOUT_DEFAULT })?;
+//!     let client = Client::from_env()?;
 //!     let request = EncryptRequest { key_id: "alias/orders".into(), plaintext, ..Default::default() };
 //!     Ok(client.encrypt(request).await?.value.ciphertext_blob)
 //! }
 //! ```
+//!
+//! [`Client::from_env`] reads the variables of the command line, and [`Client::new`] takes the
+//! settings as values. The crate's `examples` directory has complete programs.
 
 mod attempt;
 mod batch;
@@ -32,6 +29,7 @@ mod channel;
 mod connect;
 mod endpoint;
 mod enrolment;
+mod environment;
 mod error;
 mod fallback;
 mod joining;
@@ -44,13 +42,21 @@ mod retry;
 mod revision;
 mod routing;
 mod session;
+#[doc(hidden)]
+pub mod settings;
 mod stream;
 
 pub use batch::{ItemRequest, ItemResponse, ItemResult};
 pub use call::{Client, ClientConfig, TIMEOUT_DEFAULT};
+pub use conclave_pki::domain::{DomainId, ProofError};
+pub use conclave_pki::{
+    ConfigError, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TrustedCas,
+};
+pub use conclave_proto::{Exception, RefusalCause, v1};
 pub use connect::{ConnectError, ProofStream, connect_for_proof};
 pub use endpoint::{Endpoint, EndpointError};
 pub use enrolment::{EnrolmentToken, TokenFileError};
+pub use environment::EnvError;
 pub use error::{ClientError, EndpointFailure, ServiceError};
 #[doc(hidden)]
 pub use joining::JoiningClient;

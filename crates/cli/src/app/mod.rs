@@ -15,6 +15,7 @@ use std::{
 };
 
 use conclave_audit::VerifierKey;
+use conclave_client::settings::{self, variables};
 use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure, SessionConfig};
 use conclave_pki::{TlsFiles, TlsMaterial, TrustedCas, domain::DomainId};
 use futures::future::join_all;
@@ -169,7 +170,7 @@ impl App {
             Some(path) => {
                 let client = self.client_without_certificate(endpoints)?;
                 client
-                    .with_credentials(session_file::read(path)?)
+                    .with_credentials(settings::session_file::read(path)?)
                     .expect("the client has no certificate")
             }
         };
@@ -389,6 +390,9 @@ impl App {
         self.require_certificate()?;
         if let Some(profile) = self.profile()? {
             return Ok(profile.tls.clone());
+        }
+        if !self.global.has_connection_settings() {
+            return Err(CliError::Usage(variables::NO_SETTINGS.to_owned()));
         }
         let given = |path: &Option<PathBuf>, variable: &str, flag: &str| {
             let missing = || CliError::Usage(format!("no {flag}; set {variable} or --{flag}"));

@@ -298,7 +298,7 @@ impl Layout {
             ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
             ("CONCLAVE_DOMAIN_ID", domain_id.clone()),
             ("CONCLAVE_DOMAIN", domain_id.clone()),
-            (crate::global::DEV_DOMAIN_ID_VARIABLE, domain_id),
+            (conclave_client::settings::variables::DEV_DOMAIN_ID, domain_id),
             ("CONCLAVE_AUDIT_KEY", audit_key),
             // The user's own profiles would lead the commands to a real domain.
             ("CONCLAVE_PROFILE", String::new()),

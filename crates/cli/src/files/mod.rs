@@ -13,6 +13,7 @@ use std::{
 };
 
 pub(crate) use conclave_agent::aws::credentials_file;
+use conclave_client::settings::SettingsFileError;
 use conclave_input::{Input, InputError, Limit, PEM_FILE, read_bytes, syntax_error};
 use conclave_pki::FileError;
 use serde::de::DeserializeOwned;
@@ -32,6 +33,16 @@ impl From<InputError> for CliError {
         match error {
             InputError::Io { path, source } => Self::File { verb: "read", path, source },
             other => Self::Usage(other.to_string()),
+        }
+    }
+}
+
+impl From<SettingsFileError> for CliError {
+    fn from(error: SettingsFileError) -> Self {
+        match error {
+            SettingsFileError::Open { path, source } => Self::File { verb: "open", path, source },
+            SettingsFileError::Input(error) => error.into(),
+            SettingsFileError::Invalid(message) => Self::Usage(message),
         }
     }
 }

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use conclave_client::{Client, ClientError, Reply};
 use conclave_crypto::{Key, Secret, SystemEntropy};
-use conclave_envelope::{Context, Decryptor, EncryptedDataKey, EnvelopeError, RESERVED_PREFIX};
+use conclave_envelope::{
+    Context, DATA_KEY_MARKER, Decryptor, EncryptedDataKey, EnvelopeError, RESERVED_PREFIX,
+};
 use conclave_proto::v1::{DecryptRequest, DecryptResponse, GenerateDataKeyRequest};
 use serde_json::json;
 
@@ -16,10 +18,6 @@ use crate::{
     files::{self, AtomicFile},
     output::{Format, printable, with_meta},
 };
-
-/// A name in the context of each data key, which tells the key from a small ciphertext. Otherwise a
-/// known plaintext of 32 bytes could serve as the data key of a forged message.
-const MARKER: &str = "conclave-envelope";
 
 /// Refuses a context with a name that marks a data key.
 pub(super) fn check_context(context: &Context) -> Result<(), CliError> {
@@ -32,7 +30,7 @@ pub(super) fn check_context(context: &Context) -> Result<(), CliError> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    name == MARKER || name.starts_with(RESERVED_PREFIX)
+    name == DATA_KEY_MARKER || name.starts_with(RESERVED_PREFIX)
 }
 
 pub(super) async fn encrypt(
@@ -42,7 +40,7 @@ pub(super) async fn encrypt(
     plaintext: impl Read,
     out: Option<&Path>,
 ) -> Result<(), CliError> {
-    context.insert(MARKER.to_owned(), String::new());
+    context.insert(DATA_KEY_MARKER.to_owned(), String::new());
     let (client, output) = (app.client()?, Output::open(app, out, files::PUBLIC)?);
     let request = GenerateDataKeyRequest {
         key_id,
