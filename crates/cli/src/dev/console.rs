@@ -13,23 +13,14 @@ use super::layout::Layout;
 use super::shell::Environment;
 use crate::{error::CliError, output::stderr};
 
-/// Proves the operator shares and makes a backup, as the operators of a new cluster do. Otherwise
-/// the first screen would report that the cluster cannot open again after a restart.
-pub(super) async fn prove_restart_readiness(layout: &Layout) -> Result<(), CliError> {
-    let environment = layout.environment();
-    let mut prove = conclave(&environment)?;
-    prove.args(["operator", "prove"]);
-    for file in layout.share_files() {
-        prove.arg("--share-file").arg(file);
-    }
-    let mut back_up = conclave(&environment)?;
-    back_up.args(["backup", "create", "--to"]).arg(layout.backup_dir());
-    for (mut command, task) in [(prove, "prove the operator shares"), (back_up, "make a backup")] {
-        command.stdin(Stdio::null()).stdout(Stdio::null());
-        // The cluster serves anyway, and the console names what is missing.
-        if !command.status().await.map_err(CliError::Runtime)?.success() {
-            let _ = writeln!(stderr(), "conclave dev: Could not {task}; see the error above.");
-        }
+/// Makes a backup, as the operators of a new cluster do. Otherwise the first screen would warn.
+pub(super) async fn back_up(layout: &Layout) -> Result<(), CliError> {
+    let mut command = conclave(&layout.environment())?;
+    command.args(["backup", "create", "--to"]).arg(layout.backup_dir());
+    command.stdin(Stdio::null()).stdout(Stdio::null());
+    // The cluster serves anyway, and the console names what is missing.
+    if !command.status().await.map_err(CliError::Runtime)?.success() {
+        let _ = writeln!(stderr(), "conclave dev: Could not make a backup; see the error above.");
     }
     Ok(())
 }

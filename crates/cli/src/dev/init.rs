@@ -6,9 +6,10 @@
 //! 2. Read each node's *start code*, which authenticates the node's process.
 //! 3. Prepare the init, save the operators' Shamir shares, and commit the init.
 //! 4. Wait until a leader exists and every node is *open* (has the root key and serves).
-//! 5. Create a principal for each role, and a principal with all roles.
-//! 6. Turn off the deletion protection.
-//! 7. Create the further accounts.
+//! 5. Prove the operator shares, so that the cluster knows a way to open again.
+//! 6. Create a principal for each role, and a principal with all roles.
+//! 7. Turn off the deletion protection.
+//! 8. Create the further accounts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 use conclave_client::{Client, ClientConfig};
 use conclave_proto::v1;
 use conclave_seal::membership::Placement;
+use conclave_seal::operator::share_proof;
+use conclave_seal::operator_share::OperatorShare;
 use zeroize::Zeroizing;
 
 use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, OPERATOR_SHARES, ROLES};
@@ -23,6 +26,7 @@ use super::nodes::Nodes;
 use super::topology::Topology;
 use crate::error::CliError;
 use crate::start_codes::StartCodes;
+use crate::time::now_ms;
 use crate::tls_files::load_tls;
 
 /// The time limit until all nodes are open.
@@ -44,6 +48,7 @@ pub(super) async fn initialize_cluster(
     layout: &Layout,
     nodes: &mut Nodes,
     topology: &Topology,
+    proves_shares: bool,
 ) -> Result<Operators, CliError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let operator = client(layout, "operator")?;
@@ -89,6 +94,10 @@ pub(super) async fn initialize_cluster(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
+    if proves_shares {
+        prove_shares(&operator, &plan.principal, &shares).await?;
+    }
+
     // Init has created the principal `operator`, with that role only.
     let all = ROLES.map(str::to_owned).to_vec();
     for (name, roles) in ROLES[1..]
@@ -114,6 +123,21 @@ pub(super) async fn initialize_cluster(
     }
     shares.truncate(OPERATOR_THRESHOLD as usize);
     Ok(Operators { client: operator, domain_id: prepared.domain_id, shares })
+}
+
+/// Does what each holder does with `conclave operator prove`. `principal` is the name of `client`.
+async fn prove_shares(
+    client: &Client,
+    principal: &str,
+    shares: &[Zeroizing<String>],
+) -> Result<(), CliError> {
+    for text in shares {
+        let share = OperatorShare::from_text(text)
+            .map_err(|_| CliError::Protocol("an operator share is malformed"))?;
+        let proof = share_proof::sign(&share, principal, now_ms());
+        client.prove_share(v1::ProveShareRequest { proof: Some(proof) }).await?;
+    }
+    Ok(())
 }
 
 fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {

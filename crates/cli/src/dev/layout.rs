@@ -232,11 +232,6 @@ impl Layout {
         Ok(())
     }
 
-    /// The files of all operator shares, once the client files are in place.
-    pub(super) fn share_files(&self) -> impl Iterator<Item = PathBuf> {
-        (1..=OPERATOR_SHARES).map(|number| share_file(&self.dir, number))
-    }
-
     pub(super) fn backup_dir(&self) -> PathBuf {
         self.dir.join("backups")
     }

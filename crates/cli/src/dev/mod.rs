@@ -50,10 +50,14 @@ pub(crate) struct DevArgs {
     topology: TopologyArgs,
     #[command(flatten)]
     agent: DevAgentArgs,
-    /// Serve the web console, print its link, and open the link on a desktop. Also proves the
-    /// operator shares and makes a backup, so that the cluster starts healthy.
+    /// Serve the web console, print its link, and open the link on a desktop. Also makes a
+    /// backup, so that the cluster starts without a warning.
     #[arg(long)]
     console: bool,
+    /// Leave the operator shares unproved, as `operator init` does. `doctor` then fails until you
+    /// run `operator prove`.
+    #[arg(long, env = "CONCLAVE_DEV_UNPROVED_SHARES")]
+    unproved_shares: bool,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
@@ -138,11 +142,11 @@ async fn start_and_run(
     let is_test_suite = args.exec.is_some() && args.agent.agent.is_some();
     let codes = if is_test_suite { SignalCodes::Shell } else { SignalCodes::Released };
     let starting = async {
-        initialize(clusters).await?;
+        initialize(args, clusters).await?;
         let published = publish(dir, clusters, agent).await?;
         if args.console {
             let layouts = clusters.iter().map(|cluster| &cluster.layout);
-            try_join_all(layouts.map(console::prove_restart_readiness)).await?;
+            try_join_all(layouts.map(console::back_up)).await?;
         }
         Ok::<_, CliError>(published)
     };
@@ -167,9 +171,9 @@ async fn start_and_run(
 }
 
 /// Initializes all domains, and links several domains to each other.
-async fn initialize(clusters: &mut [Cluster]) -> Result<(), CliError> {
+async fn initialize(args: &DevArgs, clusters: &mut [Cluster]) -> Result<(), CliError> {
     let starting = clusters.iter_mut().map(|Cluster { topology, layout, nodes }| {
-        init::initialize_cluster(layout, nodes, topology)
+        init::initialize_cluster(layout, nodes, topology, !args.unproved_shares)
     });
     let operators = try_join_all(starting).await?;
     if clusters.len() > 1 {

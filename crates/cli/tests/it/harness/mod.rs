@@ -98,6 +98,8 @@ impl Cluster {
             .args(["dev", "--nodes", &nodes.to_string(), "--dir"])
             .arg(dir.path())
             .args(flags)
+            // Like a real cluster after its init. An older version would refuse the flag.
+            .env("CONCLAVE_DEV_UNPROVED_SHARES", "true")
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .spawn()
