@@ -143,9 +143,7 @@ mod tests {
     fn a_killed_command_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         if create_unnamed(dir.path(), SECRET).is_none() {
-            return eprintln!(
-                "!! Skipped, the temporary folder has no unnamed files: a killed command"
-            );
+            return conclave_prerequisites::report_skip("unnamed files in the temporary directory");
         }
         let mut file = AtomicFile::create(&dir.path().join("out"), SECRET).unwrap();
         file.write(&[1; 100_000]).unwrap();

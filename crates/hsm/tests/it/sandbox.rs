@@ -37,6 +37,9 @@ pub(crate) fn isolated(test: &str, body: impl FnOnce(&Sandbox)) {
         std::fs::write(sandbox.dir.join("done"), "").unwrap();
         return;
     }
+    if !softhsm::ready() {
+        return;
+    }
     let dir = tempfile::Builder::new().prefix("conclave-hsm-").tempdir().unwrap();
     let tokens = SoftHsm::create(dir.path());
     tokens.add_token("n1", PIN);

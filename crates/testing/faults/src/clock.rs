@@ -16,11 +16,15 @@ pub struct Clock {
 }
 
 impl Clock {
+    /// The path of libfaketime. Fails if the library is not installed.
+    pub fn find_library() -> Result<String> {
+        let find = "ls /usr/lib/*/faketime/libfaketimeMT.so.1";
+        Ok(output(Command::new("sh").args(["-c", find]))?.trim().to_owned())
+    }
+
     /// A true clock, whose shift is kept in `file`.
     pub fn create(file: PathBuf) -> Result<Self> {
-        let find = "ls /usr/lib/*/faketime/libfaketimeMT.so.1";
-        let library = output(Command::new("sh").args(["-c", find]))?.trim().to_owned();
-        let clock = Self { file, library };
+        let clock = Self { file, library: Self::find_library()? };
         clock.shift(0)?;
         Ok(clock)
     }

@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use conclave_prerequisites::{has, has_programs};
+
 /// The paths where Linux distributions install the module.
 const MODULES: [&str; 4] = [
     "/usr/lib/softhsm/libsofthsm2.so",
@@ -17,13 +19,21 @@ const MODULES: [&str; 4] = [
 /// # Panics
 /// If SoftHSM is not installed. `scripts/test` installs SoftHSM.
 pub fn module() -> PathBuf {
+    find_module().expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)")
+}
+
+/// Returns `false`, and reports the skipped test, if SoftHSM is not installed.
+pub fn ready() -> bool {
+    has("SoftHSM", find_module().is_some()) && has_programs(&["softhsm2-util"])
+}
+
+fn find_module() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     MODULES
         .iter()
         .map(PathBuf::from)
         .chain(std::env::split_paths(&path).map(|bin| bin.join("../lib/softhsm/libsofthsm2.so")))
         .find(|path| path.exists())
-        .expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)")
 }
 
 /// A token store: a configuration file for `SOFTHSM2_CONF`, and a token directory.

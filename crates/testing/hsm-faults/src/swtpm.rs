@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use conclave_prerequisites::{has, has_programs};
+
 /// The user PIN of every token.
 pub const PIN: &str = "2468-1357";
 const SO_PIN: &str = "87654321";
@@ -28,10 +30,18 @@ const CLEAR_LOCKOUT: &[u8] =
 /// # Panics
 /// If the module is not installed.
 pub fn module() -> PathBuf {
+    find_module().expect(NEEDED)
+}
+
+/// Returns `false`, and reports the skipped test, if the software TPM or its tools are not installed.
+pub fn ready() -> bool {
+    has("tpm2-pkcs11", find_module().is_some()) && has_programs(&["swtpm", "pkcs11-tool"])
+}
+
+fn find_module() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let file = format!("../lib/{}-linux-gnu/libtpm2_pkcs11.so.1", std::env::consts::ARCH);
-    let found = std::env::split_paths(&path).map(|bin| bin.join(&file)).find(|path| path.exists());
-    found.expect(NEEDED)
+    std::env::split_paths(&path).map(|bin| bin.join(&file)).find(|path| path.exists())
 }
 
 /// A running TPM with one token. All methods panic after a failure.

@@ -1,6 +1,8 @@
 //! An attacker stops a removal before the new root key is committed. Here, missing HSM tokens stop
 //! the dealing.
 
+use conclave_hsm_faults::softhsm;
+
 use crate::harness::{Cluster, LONG, json, run, spare_node, wait_for};
 
 fn try_remove(cluster: &Cluster, name: &str) -> Result<(), String> {
@@ -11,6 +13,9 @@ fn try_remove(cluster: &Cluster, name: &str) -> Result<(), String> {
 /// The admission of n2 broke off, so n2 may have the root key.
 #[test]
 fn a_retried_removal_succeeds_only_with_a_new_root_key() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(1);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n2"), "n2");
     let config = std::fs::read_to_string(&node.config).unwrap();
@@ -30,6 +35,9 @@ fn a_retried_removal_succeeds_only_with_a_new_root_key() {
 /// Four nodes have the threshold 3, and three nodes the threshold 2. Only n1 stores a new share.
 #[test]
 fn the_status_shows_the_lower_threshold_of_a_failed_removal() {
+    if !softhsm::ready() {
+        return;
+    }
     let cluster = Cluster::start_with_hsms(4);
     let detail = || Some(cluster.own_status("n1")?["detail"].as_str().unwrap_or("").to_owned());
     let is_lower = || detail().is_some_and(|it| it.contains("lowered the share threshold"));

@@ -4,10 +4,15 @@
 use std::path::Path;
 use std::process::Command;
 
+use conclave_prerequisites::{has_programs, has_python, report_skip};
+
 use crate::harness::is_soak_run;
 
 #[test]
 fn aws_clients_find_what_they_know() {
+    if !has_python() || !has_programs(&["node", "npm"]) {
+        return;
+    }
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/aws-clients");
     let with_rust = if is_soak_run() { "yes" } else { "no" };
     let output = Command::new(script)
@@ -20,8 +25,8 @@ fn aws_clients_find_what_they_know() {
     let complained = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}: {complained}", output.status);
     let last = stdout.trim_end().lines().next_back().unwrap();
-    if last.starts_with("!! SKIPPED, NOT TESTED: ") {
-        eprintln!("{last}");
+    if let Some(skipped) = last.strip_prefix("!! SKIPPED, NOT TESTED: ") {
+        report_skip(&format!("a package registry for {}", skipped.trim_end_matches('.')));
     } else {
         assert!(last.starts_with("Done. "), "{last}");
     }

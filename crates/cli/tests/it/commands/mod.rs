@@ -5,6 +5,7 @@ mod audit;
 mod audit_log;
 mod aws_clients;
 mod cli;
+mod client_examples;
 mod dev;
 mod inputs;
 mod key_search;

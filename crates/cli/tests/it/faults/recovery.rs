@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::acknowledged_writes::{Workload, check_written, write_one};
 use crate::harness::files::{copy_tree, read_tree};
 use crate::harness::{self, Cluster, LONG, conclave, json, run, wait_for};
+use conclave_hsm_faults::softhsm;
 use serde_json::Value;
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
@@ -302,6 +303,9 @@ fn a_domain_is_recovered_from_the_disk_of_a_follower() {
 /// would write a second history.
 #[test]
 fn the_old_group_stops_after_a_recovery() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let written = write_one(cluster.env(), cluster.dir.path(), 0).unwrap();
     for id in ALL {
@@ -347,6 +351,9 @@ fn a_changed_disk_is_not_recovered_from() {
 /// All HSMs and two disks are lost. Operator shares are enough to open the last disk.
 #[test]
 fn a_domain_is_recovered_when_all_hsm_tokens_are_lost() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let workload = Workload::start(&cluster);
     std::thread::sleep(Duration::from_secs(3));

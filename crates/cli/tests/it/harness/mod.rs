@@ -4,6 +4,7 @@ pub mod faults;
 pub mod files;
 pub mod keys;
 pub mod load;
+pub mod machine;
 pub mod memory_scan;
 mod node;
 pub mod offline;
@@ -24,6 +25,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 
 pub use node::{NodeInfo, address, spare_node, start_code_files};
@@ -40,6 +42,9 @@ pub const LONG: Duration = Duration::from_secs(60);
 pub fn with_each_seal(nodes: usize, test: impl Fn(&mut Cluster)) {
     let only = std::env::var("CONCLAVE_TEST_SEAL").ok();
     for seal in only.as_deref().map_or(vec!["operator", "pkcs11"], |seal| vec![seal]) {
+        if seal == "pkcs11" && !conclave_hsm_faults::softhsm::ready() {
+            continue;
+        }
         eprintln!("seal: {seal}");
         let mut cluster = Cluster::start_with(nodes, &["--seal", seal]);
         test(&mut cluster);
@@ -63,6 +68,7 @@ pub struct Cluster {
     env: BTreeMap<String, String>,
     /// The directory of the current operator shares.
     operator_shares: PathBuf,
+    _machine: machine::Machine,
 }
 
 impl Cluster {
@@ -93,6 +99,10 @@ impl Cluster {
     }
 
     fn start_dev(mut conclave: Command, nodes: usize, flags: &[&str]) -> Self {
+        let _machine = machine::Machine::share();
+        // Tests in one process share its descriptors, and a single flood takes most of the usual 1,024.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
         let dir = tempfile::Builder::new().prefix("conclave-test-").tempdir().unwrap();
         let mut dev = conclave
             .args(["dev", "--nodes", &nodes.to_string(), "--dir"])
@@ -140,7 +150,16 @@ impl Cluster {
             .collect();
         let operator_shares = dir.path().join("operator-shares");
         let memory_dir = tempfile::tempdir_in("/dev/shm").unwrap();
-        Self { dir, memory_dir, dev, nodes, restarted: BTreeMap::new(), env, operator_shares }
+        Self {
+            dir,
+            memory_dir,
+            dev,
+            nodes,
+            restarted: BTreeMap::new(),
+            env,
+            operator_shares,
+            _machine,
+        }
     }
 
     pub fn node(&self, id: &str) -> &NodeInfo {

@@ -6,6 +6,8 @@
 use std::process::Command;
 use std::time::Instant;
 
+use conclave_hsm_faults::softhsm;
+
 use crate::harness::tls::Metrics;
 use crate::harness::traffic::Traffic;
 use crate::harness::{self, Cluster, LONG, json, run, wait_for};
@@ -14,6 +16,9 @@ const CLIENTS: usize = 4;
 
 #[test]
 fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
+    if !softhsm::ready() {
+        return;
+    }
     let rounds = harness::faults::count("CONCLAVE_GROWTH_ROUNDS", 1);
     let mut cluster = Cluster::start_with_hsms(1);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_hsm_faults::control::Faults;
+use conclave_hsm_faults::softhsm;
 use conclave_proto::peer::JoinRequest;
 use conclave_proto::peer::members_client::MembersClient;
 use tokio::runtime::Runtime;
@@ -181,6 +182,9 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
 /// earlier attempt.
 #[test]
 fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(1);
     cluster.add_spare_node_with_hsm("n2");
     cluster.kill("n2");
@@ -243,6 +247,9 @@ fn a_node_refuses_a_join_token_on_a_disk() {
 /// A thief stalls the join of the real node, and comes with the same token, then with an older token.
 #[test]
 fn a_join_token_gives_the_root_key_to_one_process() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(1);
     cluster.add_spare_node_with_hsm("n2");
     cluster.kill("n2");

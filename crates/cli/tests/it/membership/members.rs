@@ -5,6 +5,7 @@ use std::process::Command;
 use crate::harness::traffic::{REQUEST_LIMIT, Traffic, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, spare_node, wait_for};
 use conclave_hsm_faults::control::Faults;
+use conclave_hsm_faults::softhsm;
 use serde_json::Value;
 
 /// Waits until every voter sees exactly `voters` open, the given threshold and a newer share epoch.
@@ -322,6 +323,9 @@ fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
 /// fetched data across all retries.
 #[test]
 fn an_interrupted_admission_resumes() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(1);
     cluster.add_spare_node_with_hsm("n2");
     run(&mut add(&cluster, &["n2"]));

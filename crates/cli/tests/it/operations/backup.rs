@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use conclave_audit::segment::{Reader, encode_frame, encode_header};
+use conclave_hsm_faults::softhsm;
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::{
     BackupManifest, CreateBackupRequest, ReadSegmentRequest, RecordBackupRequest,
@@ -156,6 +157,9 @@ fn only_an_operator_reads_or_records_backups() {
 
 #[test]
 fn the_job_keeps_the_newest_backups_and_follows_new_operator_shares() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(1);
     let dir = cluster.dir.path().join("backups");
     let key = keys::key(&cluster, &["create"]).unwrap()["arn"].as_str().unwrap().to_owned();

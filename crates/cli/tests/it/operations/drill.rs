@@ -6,10 +6,12 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::sha256;
+use conclave_hsm_faults::softhsm;
 use conclave_proto::v1::StartDrillRequest;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
+use crate::harness::machine::Machine;
 use crate::harness::steady::Load;
 use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, load, run, wait_for};
 
@@ -141,6 +143,7 @@ fn start_zones(seal: &str) -> Cluster {
 
 #[test]
 fn nodes_with_operator_seals_are_cut_off_under_load_and_lose_no_write() {
+    let _alone = Machine::reserve();
     match count_from("CONCLAVE_DRILLS", 1) {
         1 => measure(&Cluster::start(3), &["leader"], "isolate"),
         _ => measure(&start_zones("operator"), &["leader", "node", "zone"], "isolate"),
@@ -149,6 +152,10 @@ fn nodes_with_operator_seals_are_cut_off_under_load_and_lose_no_write() {
 
 #[test]
 fn nodes_with_hsms_are_stopped_under_load_and_lose_no_write() {
+    if !softhsm::ready() {
+        return;
+    }
+    let _alone = Machine::reserve();
     let kinds = ["zone", "leader", "node"];
     let count = if count_from("CONCLAVE_DRILLS", 1) == 1 { 1 } else { kinds.len() };
     measure(&start_zones("pkcs11"), &kinds[..count], "stop");
@@ -156,6 +163,7 @@ fn nodes_with_hsms_are_stopped_under_load_and_lose_no_write() {
 
 #[test]
 fn the_nodes_refuse_a_drill_that_is_unsafe_or_not_allowed() {
+    let _alone = Machine::reserve();
     let mut cluster = Cluster::start_with(3, &["--zones", "a,a,b"]);
     assert_eq!(blocked(&mut drill(&cluster, &["leader"])).1, "backup");
     back_up(&cluster);
@@ -198,6 +206,7 @@ fn the_nodes_refuse_a_drill_that_is_unsafe_or_not_allowed() {
 /// As outside a Kubernetes cluster, only the command's endpoints lead to the nodes.
 #[test]
 fn a_drill_needs_a_route_to_every_node_and_finds_it_among_the_endpoints() {
+    let _alone = Machine::reserve();
     let mut cluster = Cluster::start(3);
     let dead_end = TcpListener::bind("127.0.0.1:0").unwrap();
     let [n1, n2] = ["n1", "n2"].map(|id| cluster.node(id).api.clone());
@@ -234,6 +243,7 @@ fn a_drill_needs_a_route_to_every_node_and_finds_it_among_the_endpoints() {
 
 #[test]
 fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() {
+    let _alone = Machine::reserve();
     const CUT_OFF: &str = "this node is cut off";
     let mut cluster = Cluster::start(3);
     back_up(&cluster);
@@ -271,6 +281,10 @@ fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() 
 
 #[test]
 fn under_the_goal_standby_a_target_takes_the_place_of_a_node_that_fails_late() {
+    if !softhsm::ready() {
+        return;
+    }
+    let _alone = Machine::reserve();
     let flags = ["--regions", "a,a,b", "--survive", "standby", "--home", "a", "--seal", "pkcs11"];
     let mut cluster = Cluster::start_with(3, &flags);
     back_up(&cluster);
@@ -285,6 +299,10 @@ fn under_the_goal_standby_a_target_takes_the_place_of_a_node_that_fails_late() {
 
 #[test]
 fn a_stopped_node_returns_without_controller_and_without_people() {
+    if !softhsm::ready() {
+        return;
+    }
+    let _alone = Machine::reserve();
     const STAYS_DOWN: &str = "drill: this node stays down";
     let mut cluster = Cluster::start_with_hsms(3);
     back_up(&cluster);

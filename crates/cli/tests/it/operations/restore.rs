@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use conclave_hsm_faults::softhsm;
 use conclave_proto::v1::ListKeysRequest;
 use futures::future::join_all;
 use serde_json::Value;
@@ -21,6 +22,9 @@ const CLIENTS: usize = 16;
 
 #[test]
 fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let (runtime, dir) = (Runtime::new().unwrap(), cluster.dir.path().join("backups"));
     let first_key = new_key(&cluster);

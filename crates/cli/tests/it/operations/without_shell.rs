@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
 
+use conclave_prerequisites::has_programs;
 use tempfile::NamedTempFile;
 
 use super::backup::{backup, create};
@@ -48,6 +49,9 @@ fn the_start_code_is_printed_without_credentials() {
 
 #[test]
 fn restore_recovery_and_promotion_prompt_for_shares() {
+    if !has_programs(&["script"]) {
+        return;
+    }
     let [mut cluster, other] = [1, 1].map(Cluster::start);
     let dir = cluster.dir.path().join("backups");
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();

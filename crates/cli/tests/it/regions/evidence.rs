@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use conclave_prerequisites::has_programs;
 use serde_json::{Value, json};
 
 use crate::harness::keys::key;
@@ -202,6 +203,9 @@ fn the_report_reads_real_rules_allowed_regions_backups_and_drills() {
 
 #[test]
 fn the_stored_log_of_the_release_gives_a_complete_report() {
+    if !has_programs(&["tar", "xz"]) {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/822d0acf/fixture.tar.xz");
     run(Command::new("tar").args(["-xf", fixture, "-C"]).arg(dir.path()));

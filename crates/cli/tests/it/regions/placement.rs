@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use conclave_hsm_faults::softhsm;
 use conclave_proto::peer::members_client::MembersClient;
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::peer::{ReleaseShareRequest, ShareChallengeRequest, StoreShareRequest};
@@ -73,6 +74,9 @@ fn a_foreign_node_gets_no_root_key_at_an_init_or_an_admission() {
 
 #[test]
 fn a_member_with_a_foreign_certificate_neither_opens_nor_is_heard() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = start("a,a,b", "zone", &["--seal", "pkcs11"]);
     let keyring = memory_of(&cluster, "n1");
     for (region, cause) in FOREIGN {

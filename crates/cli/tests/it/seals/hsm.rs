@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use crate::harness::traffic::{Traffic, encrypt_often};
 use crate::harness::{Cluster, LONG, is_soak_run, json, run, wait_for};
 use conclave_hsm_faults::control::Faults;
+use conclave_hsm_faults::softhsm;
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 /// The time limit from a cold start until all nodes are open. Only a soak run asserts the limit.
@@ -33,6 +34,9 @@ fn wait_detail(cluster: &Cluster, id: &str, part: &str) {
 
 #[test]
 fn a_cluster_with_hsms_opens_unattended_within_ten_seconds_of_a_cold_start() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let key = new_key(&cluster);
     for id in ALL {
@@ -86,6 +90,9 @@ fn a_cluster_with_hsms_opens_unattended_within_ten_seconds_of_a_cold_start() {
 /// Sealed nodes cannot commit, so the records still hold the successful checks.
 #[test]
 fn the_status_names_no_way_by_hsm_after_a_restart_without_the_hsms() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let wait_state = |cluster: &Cluster, state: &str| {
         wait_for(&format!("all node shares to be {state}"), LONG, || {
@@ -113,6 +120,9 @@ fn the_status_names_no_way_by_hsm_after_a_restart_without_the_hsms() {
 /// After `operator seal`, the HSM must not unseal the node. Only operator shares can.
 #[test]
 fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {
+    if !softhsm::ready() {
+        return;
+    }
     let cluster = Cluster::start_with_hsms(3);
     let id = cluster.follower();
     run(cluster.cli_at(&id).args(["operator", "seal"]));
@@ -129,6 +139,9 @@ fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {
 /// stay responsive, report the problem, and open when the HSM recovers.
 #[test]
 fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let key = new_key(&cluster);
     let id = cluster.follower();
@@ -181,6 +194,9 @@ fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
 /// waits. The node must store the share anyway and complete the epoch.
 #[test]
 fn a_node_with_a_slow_hsm_is_dealt_to_all_the_same() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let id = cluster.follower();
     let control = cluster.make_hsm_faulty(&id);
@@ -205,6 +221,9 @@ fn a_node_with_a_slow_hsm_is_dealt_to_all_the_same() {
 /// node.
 #[test]
 fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     cluster.kill("n2");
     let rotated =
@@ -248,6 +267,9 @@ fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
 /// A node shuts down cleanly on SIGTERM even while an HSM call hangs.
 #[test]
 fn a_node_stops_though_its_hsm_hangs() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(1);
     let control = cluster.make_hsm_faulty("n1");
     cluster.kill("n1");
@@ -274,6 +296,9 @@ fn change_seal(cluster: &Cluster, id: &str, seal: &str) {
 /// Migrates the nodes in turn from the operator seal to HSMs and back, under load.
 #[test]
 fn nodes_move_from_the_operator_seal_to_hsms_and_back_one_at_a_time() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let key = new_key(&cluster);
     let load = Traffic::start(&cluster, &key, &ALL, 2);

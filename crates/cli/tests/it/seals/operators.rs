@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use crate::harness::{Cluster, LONG, json, run, run_with_input, wait_for};
+use conclave_hsm_faults::softhsm;
 use serde_json::Value;
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
@@ -226,6 +227,9 @@ fn new_shares_can_be_encrypted_to_each_operator_by_age() {
 /// dealing gives every node a share again.
 #[test]
 fn when_all_hsms_are_lost_k_operator_shares_open_the_domain_and_deal_anew() {
+    if !softhsm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(3);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap().to_owned();

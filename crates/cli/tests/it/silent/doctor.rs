@@ -3,6 +3,7 @@
 use std::fs;
 
 use conclave_faults::Disk;
+use conclave_prerequisites::has_programs;
 
 use crate::harness::faults::{self, tool};
 use crate::harness::keys::key;
@@ -11,6 +12,9 @@ use crate::operations::monitoring::observer::{Observer, doctor, problems, scrape
 
 #[test]
 fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     let cluster = Cluster::start(1);
     let mut observer = Observer::new(&cluster);
     for share in 1..=5 {

@@ -6,6 +6,8 @@
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
+use conclave_prerequisites::has_programs;
+
 use super::draft::{
     CERT_SIGN, CLIENT_AUTH, CRL_SIGN, DIGITAL_SIGNATURE, Draft, Issued, KEY_ENCIPHERMENT,
     SERVER_AUTH, der, directory, dns, encode, uri,
@@ -20,6 +22,9 @@ const URI_BASES: [&str; 6] =
 /// `CONCLAVE_CHAINS_SEED` selects other chains.
 #[test]
 fn verdicts_agree_with_openssl() {
+    if !has_programs(&["openssl"]) {
+        return;
+    }
     let seed = std::env::var("CONCLAVE_CHAINS_SEED").map_or(1, |text| text.parse().unwrap());
     let mut random = Random(seed);
     let chains: Vec<_> = (0..CHAINS).map(|number| random.chain(number)).collect();

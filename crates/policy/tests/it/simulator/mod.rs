@@ -7,6 +7,7 @@ mod process;
 use std::collections::BTreeMap;
 
 use conclave_policy::{Layer, Mode, Outcome};
+use conclave_prerequisites::{has_programs, report_skip};
 use serde_json::{Value, json};
 
 use crate::case::Case;
@@ -20,11 +21,12 @@ const BATCH_CASES: usize = 1500;
 fn the_simulator_agrees_except_for_known_deviations() {
     let requested = std::env::var("CONCLAVE_POLICY_CASES").ok();
     let count = requested.as_ref().map_or(BATCH_CASES, |text| text.parse().unwrap());
+    if requested.is_none() && !has_programs(&["node", "npm"]) {
+        return;
+    }
     let Some(simulator) = Simulator::install() else {
         assert!(requested.is_none(), "the npm registry cannot be reached");
-        return eprintln!(
-            "!! THE POLICY SIMULATOR WAS NOT RUN: the npm registry cannot be reached."
-        );
+        return report_skip("the npm registry");
     };
     let mut outcomes = BTreeMap::<String, usize>::new();
     let mut differences = Vec::new();

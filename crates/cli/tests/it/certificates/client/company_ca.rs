@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use conclave_prerequisites::has_programs;
+
 use super::{assert_fails, command, command_as, path, succeed};
 use crate::harness::{Cluster, json, run};
 
@@ -27,6 +29,9 @@ fn openssl(cluster: &Cluster, line: &str, subject: &str) {
 
 #[test]
 fn renewed_certificates_stay_inside_the_constraints_of_the_company() {
+    if !has_programs(&["openssl"]) {
+        return;
+    }
     let mut cluster = Cluster::start(1);
     fs::write(path(&cluster, "ext"), EXTENSIONS).unwrap();
     let line = "req -x509 -newkey ed25519 -noenc -keyout root.key -out root.pem -config ext -extensions root";

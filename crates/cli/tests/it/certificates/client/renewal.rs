@@ -4,6 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::{Command, Stdio};
 
+use conclave_prerequisites::{has, succeeds};
 use serde_json::json;
 
 use super::{assert_fails, command_as, enable_ca, path, serial_in, succeed};
@@ -56,14 +57,17 @@ fn a_renewal_always_leaves_a_usable_pair() {
     assert_fails(app("certificate renew --timeout 1"), 1, "another process");
     drop(lock);
     // Each obstacle stops the renewal before the issuance, as the list below shows.
-    for (setup, cause) in [
+    let obstacles = [
         ("mount --bind app/key-user.key app/key-user.key", "is a mount point"),
         ("mount --bind app/key-user.pem app/key-user.pem", "is a mount point"),
         ("mount --bind app app && mount -o remount,bind,ro app", "Read-only"),
         ("ulimit -f 8", "cannot write"),
-    ] {
-        let output = after(setup, &app("certificate renew")).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{setup}: {output:?}");
+    ];
+    if has("user namespaces", succeeds("unshare", &["--map-root-user", "--mount", "true"])) {
+        for (setup, cause) in obstacles {
+            let output = after(setup, &app("certificate renew")).output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{setup}: {output:?}");
+        }
     }
     assert_eq!(read_tree(&dir), first.1);
 

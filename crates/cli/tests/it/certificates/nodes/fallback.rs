@@ -3,6 +3,7 @@
 use std::fs;
 
 use conclave_faults::Clock;
+use conclave_prerequisites::has;
 
 use super::{configure_ending, enable_ca, identity_in, renewed_file, served, wait_successor};
 use crate::harness::{Cluster, LONG, json, wait_for};
@@ -12,6 +13,9 @@ const HOUR: u64 = 3_600;
 
 #[test]
 fn a_node_and_a_client_that_renewed_under_a_fast_clock_work_once_it_is_right() {
+    if !has("libfaketime", Clock::find_library().is_ok()) {
+        return;
+    }
     let mut cluster = Cluster::start(1);
     enable_ca(&cluster, 8 * HOUR);
     let configured = configure_ending(&cluster, "n1", 50);

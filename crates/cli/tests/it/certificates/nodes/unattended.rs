@@ -7,9 +7,11 @@ use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use conclave_hsm_faults::softhsm;
 use serde_json::{Value, json};
 
 use super::{certificate_problems, count_renewals, enable_ca, identity_in, served};
+use crate::harness::machine::Machine;
 use crate::harness::{Cluster, LONG, count_from, run, wait_for};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -29,6 +31,10 @@ fn certificates_of_one_minute_renew_for_a_quarter_of_an_hour() {
 
 /// Certificates last `lifetime` seconds. Each client pauses for `pace` between its requests.
 fn run_unattended(lifetime: u64, length: Duration, pace: Duration) {
+    if !softhsm::ready() {
+        return;
+    }
+    let _alone = Machine::reserve();
     let mut cluster = Cluster::start_with(3, &["--seal", "pkcs11"]);
     run(&mut cluster.command("key create --alias load", &[]));
     enable_ca(&cluster, lifetime);

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use crate::harness::{Cluster, LONG, conclave, faults, json, run, wait_for};
+use conclave_hsm_faults::softhsm;
 use rustix::fs::inotify;
 use serde_json::Value;
 
@@ -31,6 +32,40 @@ fn exec_ends_with_the_commands_status_and_nothing_is_left() {
     for number in 1..=2 {
         let log = fs::read_to_string(dir.join(format!("n{number}/log"))).unwrap();
         assert!(log.contains("stopped"), "n{number} was not stopped in order: {log}");
+    }
+}
+
+#[test]
+fn doctor_passes_unless_the_shares_stay_unproved() {
+    for (flags, exit_code, ways) in
+        [(&[][..], 0, &["operators"][..]), (&["--unproved-shares"], 1, &[])]
+    {
+        let mut dev = conclave();
+        let output = dev
+            .args(["dev", "--exec", "conclave doctor --output json"])
+            .args(flags)
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
+        let report: Value =
+            serde_json::from_slice(output.stdout.strip_prefix(b"ready\n").unwrap()).unwrap();
+        let readiness = &report["restart_readiness"];
+        assert_eq!(readiness["ways"], Value::from(ways), "{report}");
+        let mut shares = readiness["operator_shares"].as_array().unwrap().iter();
+        assert!(shares.all(|share| share["proved"] == flags.is_empty()), "{report}");
+    }
+}
+
+#[test]
+fn a_command_without_any_setting_points_to_dev() {
+    for (flags, advice) in
+        [(&[][..], "`conclave dev"), (&["--endpoints", "127.0.0.1:1"], "no ca-cert")]
+    {
+        for command in [&["doctor"][..], &["key", "list"]] {
+            let output = conclave().env_clear().args(command).args(flags).output().unwrap();
+            assert_eq!(output.status.code(), Some(2), "{output:?}");
+            assert!(String::from_utf8_lossy(&output.stderr).contains(advice), "{output:?}");
+        }
     }
 }
 
@@ -159,6 +194,9 @@ fn a_killed_node_is_started_again_only_by_hand() {
 
 #[test]
 fn every_node_has_its_own_hsm_token() {
+    if !softhsm::ready() {
+        return;
+    }
     let cluster = Cluster::start_with_hsms(2);
     let mut serials = Vec::new();
     for node in &cluster.nodes {
@@ -170,7 +208,7 @@ fn every_node_has_its_own_hsm_token() {
             assert!(environ.split(|byte| *byte == 0).any(|entry| entry == expected.as_bytes()));
         }
         let mut show = Command::new("softhsm2-util");
-        show.args(["--show-slots", "--module"]).arg(conclave_hsm_faults::softhsm::module());
+        show.args(["--show-slots", "--module"]).arg(softhsm::module());
         let shown = run(show.env("SOFTHSM2_CONF", conf));
         let shown = String::from_utf8(shown).unwrap();
         let field = |name: &str| {

@@ -1,7 +1,7 @@
 //! Fault injection into running nodes.
 //!
-//! The faults need root and a few tools, which `scripts/test` installs. A missing prerequisite
-//! fails the test. So does a fault that never triggered, because the run would prove nothing.
+//! The faults need root and a few tools, which `scripts/test` installs. Without them, [`ready`]
+//! skips the test. A fault that never triggered fails it, because the run would prove nothing.
 //! Dropping a fault undoes all changes to the machine, also after a panic.
 
 pub mod clock;
@@ -20,34 +20,36 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use conclave_faults::Clock;
+use conclave_hsm_faults::softhsm;
 use conclave_input::time::unix_time;
+use conclave_prerequisites::{has, has_programs, has_root};
 
 use super::{Cluster, LONG, wait_for};
 
-/// Set this variable to 1 to skip the tests that need root.
-const SKIP_VARIABLE: &str = "CONCLAVE_NO_FAULTS";
 /// A node that refuses to start has usually exited by this time.
 const REFUSED_START_TIME: Duration = Duration::from_secs(1);
-const TOOLS: [&str; 7] =
-    ["strace", "mkfs.ext4", "mount", "umount", "fsfreeze", "perl", "fallocate"];
+const TOOLS: [&str; 12] = [
+    "strace",
+    "mkfs.ext4",
+    "mount",
+    "umount",
+    "fsfreeze",
+    "perl",
+    "fallocate",
+    "bindfs",
+    "ip",
+    "iptables-restore",
+    "setpriv",
+    "promtool",
+];
 
-/// Returns `false`, and reports the skipped test, if the tests that need root are switched off. Panics if a prerequisite is missing.
+/// Returns `false`, and reports the skipped test, without root or without a tool of the fault tests.
 pub fn ready() -> bool {
-    if std::env::var(SKIP_VARIABLE).is_ok_and(|value| value == "1") {
-        eprintln!("!! Skipped, needs root: {}", std::thread::current().name().unwrap_or_default());
-        return false;
-    }
-    let root = rustix::process::geteuid().is_root();
-    assert!(root, "faults are injected as root; {SKIP_VARIABLE}=1 leaves these tests out");
-    let dirs = std::env::var_os("PATH").unwrap_or_default();
-    let dirs: Vec<_> = std::env::split_paths(&dirs).collect();
-    let missing: Vec<_> =
-        TOOLS.iter().filter(|tool| !dirs.iter().any(|dir| dir.join(tool).exists())).collect();
-    assert!(
-        missing.is_empty(),
-        "{missing:?} not on the PATH: run scripts/test, which installs them"
-    );
-    true
+    has_root()
+        && has_programs(&TOOLS)
+        && has("libfaketime", Clock::find_library().is_ok())
+        && softhsm::ready()
 }
 
 /// Reads a count or duration from the environment. The default is for a short run.

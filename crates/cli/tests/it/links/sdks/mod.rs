@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use conclave_prerequisites::has_python;
+
+use crate::harness::machine::Machine;
 use crate::harness::{binary, faults};
 
 #[test]
@@ -16,9 +19,11 @@ fn sdks_and_terraform_meet_a_cut_at_each_step_of_every_operation() {
 }
 
 fn run_lanes(lanes: &[&str]) {
-    if !faults::ready() {
+    if !faults::ready() || !has_python() {
         return;
     }
+    // All lanes together run six pairs of domains.
+    let _alone = lanes.is_empty().then(Machine::reserve);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/checks/aws-links");
     let output = Command::new(script).args(lanes).env("CONCLAVE_BIN", binary()).output().unwrap();
     println!("{}", String::from_utf8_lossy(&output.stdout));

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use conclave_prerequisites::has_programs;
+
 use super::shipping::event;
 use super::{assert_fails, audit, auditor, create_key};
 use crate::harness::tls::Metrics;
@@ -13,6 +15,9 @@ use crate::operations::monitoring::observer::Observer;
 /// The only complete node is removed, so the operators must accept the loss twice.
 #[test]
 fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     let mut cluster = Cluster::start_with(1, &["--snapshot-entries", "20"]);
     let key = create_key(&cluster);
     add_large_entries(&cluster, &key, &["n1"], SEGMENT_ENTRIES);

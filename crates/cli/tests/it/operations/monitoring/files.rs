@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_prerequisites::has_programs;
 use serde_json::{Value, json};
 
 use super::observer::{document, promtool, scrape};
@@ -83,6 +84,9 @@ fn the_rules_the_dashboard_and_the_documents_use_the_real_metric_names() {
 
 #[test]
 fn every_query_of_the_dashboard_is_valid() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     let dashboard = read("monitoring/dashboard.json").replace("$__rate_interval", "5m");
     let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
@@ -96,6 +100,9 @@ fn every_query_of_the_dashboard_is_valid() {
 
 #[test]
 fn only_a_long_wait_for_the_key_journal_and_a_separate_repository_raise_an_alert() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     const AGE: &str = "backup_journal_oldest_waiting_seconds{job=\"eu\",instance=\"n1\"}";
     const QUORUM: &str = "quorum_bool{job=\"eu\",instance=\"n1\"}";
     const DIFFERS: &str = "findings{job=\"eu\",kind=\"journal-repository-differs\"}";
@@ -119,6 +126,9 @@ fn only_a_long_wait_for_the_key_journal_and_a_separate_repository_raise_an_alert
 
 #[test]
 fn a_node_that_is_many_entries_or_many_minutes_behind_raises_an_alert() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     let cases = [
         ("20000x20", "2x20", true),
         ("3x20", "0+60x20", true),
@@ -141,6 +151,9 @@ fn a_node_that_is_many_entries_or_many_minutes_behind_raises_an_alert() {
 
 #[test]
 fn a_held_clock_and_a_cluster_time_ahead_of_most_clocks_raise_an_alert() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     let cases = [
         ("clock_held", [0, 0, 600], Some("ClockWrong")),
         ("cluster_time_ahead", [0, 0, 600], None),
@@ -162,6 +175,9 @@ fn a_held_clock_and_a_cluster_time_ahead_of_most_clocks_raise_an_alert() {
 
 #[test]
 fn each_kind_of_unusual_use_and_a_stale_run_raise_exactly_their_alert() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
     let fresh = ("last_run_timestamp_seconds".to_owned(), "0+60x240");
     let finding =
         |kind: &str, values| vec![fresh.clone(), (format!("findings{{kind=\"{kind}\"}}"), values)];

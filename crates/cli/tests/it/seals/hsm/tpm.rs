@@ -40,6 +40,9 @@ fn wait_sealed(cluster: &Cluster, id: &str, reason: &str) {
 
 #[test]
 fn three_nodes_open_with_their_own_tpms_and_with_nothing_else() {
+    if !swtpm::ready() {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap();

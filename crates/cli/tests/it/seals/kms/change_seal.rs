@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use conclave_hsm_faults::softhsm;
+
 use super::sealing_domain::{access_as, issue_certificate, new_aws_key, new_key};
 use super::{
     KmsKey, assert_refused, change_to, pin_own_domain, restart_with, wait_problems, wait_sealed,
@@ -35,6 +37,9 @@ fn move_to_kind(cluster: &Cluster, kind: &str) {
 /// Each start has only the sections of the old and the new seal, and so proves the last change.
 #[test]
 fn a_share_moves_between_operators_both_providers_and_an_hsm() {
+    if !softhsm::ready() {
+        return;
+    }
     let sealing = Cluster::start_with(1, &["--sigv4"]);
     let (at_aws, at_conclave) = (new_aws_key(&sealing, "aws"), new_key(&sealing, "conclave"));
     let mut cluster = Cluster::start(1);

@@ -1,0 +1,98 @@
+//! The examples of `conclave-client`, and through them `Client::from_env`, under `conclave dev`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use conclave_prerequisites::has;
+
+use crate::harness::{Cluster, run};
+
+const OUTPUTS: [(&str, &str); 3] = [
+    ("encrypt", "tenant a: hello\ntenant b: InvalidCiphertextException\n"),
+    ("envelope", "decrypted 1048576 bytes, equal to the original: true\n"),
+    ("sign", "pay 10: valid is true\npay 99: KMSInvalidSignatureException\n"),
+];
+
+fn path_of(example: &str) -> PathBuf {
+    Path::new(env!("CARGO_BIN_EXE_conclave")).with_file_name("examples").join(example)
+}
+
+/// Cargo builds the examples of another crate only for the tests of the whole workspace.
+fn has_examples() -> bool {
+    let are_built = OUTPUTS.iter().all(|(name, _)| path_of(name).exists());
+    has("`cargo build --workspace --examples`", are_built)
+}
+
+fn example(name: &str, cluster: &Cluster) -> Command {
+    let mut command = Command::new(path_of(name));
+    command.env_clear().envs(cluster.env()).current_dir(cluster.dir.path());
+    command
+}
+
+fn assert_fails(command: &mut Command, cause: &str) {
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{cause}: {output:?}");
+}
+
+#[test]
+fn the_examples_encrypt_and_sign() {
+    if !has_examples() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    for (name, expected) in OUTPUTS {
+        assert_eq!(String::from_utf8(run(&mut example(name, &cluster))).unwrap(), expected);
+    }
+}
+
+#[test]
+fn from_env_reads_the_variables_and_files_of_the_command_line() {
+    if !has_examples() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let program = || example("encrypt", &cluster);
+    let path = |name: &str| cluster.dir.path().join(name);
+    let endpoints = &cluster.env()["CONCLAVE_ENDPOINTS"];
+    let domain = &cluster.env()["CONCLAVE_DOMAIN_ID"];
+
+    assert_fails(program().env_clear(), "`conclave dev");
+    assert_fails(program().env("CONCLAVE_ENDPOINTS", "http://a:1"), "the scheme is not https");
+    assert_fails(program().env("CONCLAVE_CLIENT_KEY", ""), "CONCLAVE_CLIENT_KEY is not set");
+    assert_fails(program().env("CONCLAVE_CLIENT_KEY", "pki/absent.key"), "absent.key");
+    for variable in ["CONCLAVE_DOMAIN_ID", "CONCLAVE_DOMAIN"] {
+        assert_fails(program().env(variable, "x"), &format!("{variable}: "));
+    }
+
+    // A profile replaces the variables, and its name never falls back to them.
+    let table = format!(
+        "[eu]\nendpoints = [{endpoints:?}]\ndomain_id = {domain:?}\nca_cert = 'ca.pem'\n\
+         client_cert = 'dev.pem'\nclient_key = 'dev.key'\n"
+    );
+    fs::write(path("pki/profiles.toml"), table).unwrap();
+    let mut profiled = program();
+    profiled.env_clear().env("CONCLAVE_PROFILES", "pki/profiles.toml");
+    assert_fails(&mut profiled, "set CONCLAVE_PROFILE to one of eu");
+    run(profiled.env("CONCLAVE_PROFILE", "eu").env("CONCLAVE_ENDPOINTS", "no endpoint"));
+    assert_fails(profiled.env("CONCLAVE_PROFILE", "us"), "has no profile for the domain");
+    assert_fails(program().env("CONCLAVE_PROFILE", "eu"), "needs a file of profiles");
+
+    // With temporary credentials, the client never falls back to its certificate.
+    conclave_pki::write_private(&path("session"), b"{}").unwrap();
+    assert_fails(program().env("CONCLAVE_SESSION_FILE", "session"), "no temporary credentials");
+    assert_fails(
+        profiled.env("CONCLAVE_PROFILE", "eu").env("CONCLAVE_SESSION_FILE", "session"),
+        "conflicts",
+    );
+
+    run(program().env("CONCLAVE_RECOVERY_FILE", "recoveries"));
+    assert!(path("recoveries").exists());
+    assert_fails(program().env("CONCLAVE_RECOVERY_FILE", "env"), "is no recovery file");
+
+    // A renewal has replaced the certificate, but not yet the key.
+    fs::rename(path("pki/dev.key"), path("pki/dev.key.renewing")).unwrap();
+    fs::copy(path("pki/auditor.key"), path("pki/dev.key")).unwrap();
+    run(&mut program());
+}
