@@ -17,8 +17,10 @@ def start_dev(stack: ExitStack, binary: Path, folder: Path, flags: str, sections
     log_path = folder / "dev.log"
     # `cat` ends with its input, so the cluster never outlives this process.
     argv = [str(binary), "dev", "--dir", "dev", "--node-config", "sections.toml", "--exec", "cat", *flags.split()]
+    # The gate records a cluster with unproved shares. A release ignores the variable, but would refuse the flag.
+    env = {"CONCLAVE_DEV_UNPROVED_SHARES": "true"}
     with log_path.open("wb") as log:
-        process = stack.enter_context(processes.start(argv, folder, log=log))
+        process = stack.enter_context(processes.start(argv, folder, env, log=log))
     stack.callback(process.communicate, timeout=DEADLINE_SECS)
     processes.wait_while_running(
         "`conclave dev`", process, log_path, lambda: "ready" in log_path.read_text(errors="replace").splitlines()

@@ -343,9 +343,7 @@ struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     fn mounted(files: usize) -> Option<Self> {
-        if std::env::var_os("CONCLAVE_NO_FAULTS").is_some() {
-            let test = std::thread::current();
-            eprintln!("!! Skipped, needs root: {}", test.name().unwrap_or_default());
+        if !conclave_prerequisites::has_root() {
             return None;
         }
         let disk = Self(tempfile::tempdir().unwrap());
