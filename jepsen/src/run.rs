@@ -19,8 +19,9 @@ use crate::report::{Counts, Injection, Summary};
 use crate::system::{block_on, output, retry};
 use crate::workload::{Clients, Procedure, Workload};
 
-/// So small that a node often needs a snapshot after a fault.
-const SNAPSHOT_ENTRIES: u64 = 300;
+/// The entries between two snapshots; consecutive seeds take turns. With few, a node often needs a snapshot after a
+/// fault. With the default of 20,000, no snapshot frees a follower that is stuck.
+const SNAPSHOT_ENTRIES: [u64; 3] = [20, 300, 20_000];
 
 /// Runs a plan, and writes history, node logs and verdict into `dir`.
 ///
@@ -52,7 +53,7 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
         dns: None,
         seal,
         fake_clocks,
-        snapshot_entries: SNAPSHOT_ENTRIES,
+        snapshot_entries: SNAPSHOT_ENTRIES[seed as usize % SNAPSHOT_ENTRIES.len()],
     };
     let mut cluster = Cluster::start(setup)?;
     let mut rng = Rng::with_seed(seed);
@@ -85,7 +86,7 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
     Ok(summary)
 }
 
-/// Injects one fault, heals the cluster, and waits for progress.
+/// Injects one fault, heals the cluster, and checks it, first without load and then with load.
 fn round(
     cluster: &mut Cluster,
     clients: &Clients,
@@ -104,7 +105,27 @@ fn round(
     if let Some(procedure) = procedure {
         recovered = recovered.and_then(|()| procedure.finish(cluster));
     }
-    recovered.and_then(|()| clients.wait_for_progress()).context(format!("after \"{proof}\""))
+    recovered
+        .and_then(|()| check_without_load(cluster, clients).context("without load"))
+        .and_then(|()| clients.wait_for_progress())
+        .context(format!("after \"{proof}\""))
+}
+
+/// Checks that every member commits, and applies the whole log. Under load, the other members would answer for a stuck
+/// follower, and the next snapshot would free it.
+fn check_without_load(cluster: &Cluster, clients: &Clients) -> Result<()> {
+    let _paused = clients.pause();
+    clients.write_at_each_member(cluster)?;
+    retry(|| {
+        let nodes = cluster.status(0, false)?.nodes;
+        let applied: Vec<_> = nodes.iter().map(|it| (&it.id, it.applied_index)).collect();
+        ensure!(nodes.len() == cluster.members, "the domain has {} members", nodes.len());
+        ensure!(
+            applied.iter().all(|(_, index)| *index == applied[0].1),
+            "the applied indexes differ: {applied:?}"
+        );
+        Ok(())
+    })
 }
 
 /// Checks that all members have the same records and the same audit log, and that the log verifies.

@@ -37,6 +37,10 @@ pub enum Bug {
     RevokedNodeServesOn,
     /// The report leaves credentials out of the changes of rights.
     ReportOmitsCredentials,
+    /// A follower refuses a snapshot that it has passed, and the leader sends nothing else.
+    PassedSnapshotRefused,
+    /// A new voter gets no time to catch up, so a busy leader refuses every distant node.
+    DistantVoterRefused,
 }
 
 impl Bug {

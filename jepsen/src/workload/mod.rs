@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use conclave_client::Client;
 use fastrand::Rng;
 use parking_lot::Mutex;
+use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::task::JoinSet;
 
 use self::aws::AwsClient;
@@ -36,6 +37,10 @@ const HOT_OBJECTS: usize = 3;
 const CALLS_PER_STEP: u64 = 200;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(50);
+/// Calls begin only in the first [`BURST_NS`] of each period, so that runs can share a machine. All clients have the
+/// same periods, because calls that are spread evenly would rarely race.
+const PERIOD_NS: u64 = 200_000_000;
+const BURST_NS: u64 = 50_000_000;
 
 /// The running clients.
 pub(crate) struct Clients {
@@ -49,6 +54,8 @@ struct Shared {
     next_number: AtomicU64,
     answered: AtomicU64,
     is_stopping: AtomicBool,
+    /// Each client holds a read lock during a call, so the write lock pauses them all.
+    calling: RwLock<()>,
     history: Mutex<Vec<Call>>,
 }
 
@@ -78,6 +85,22 @@ impl Clients {
             ensure!(self.shared.answered.load(Relaxed) >= goal, "the clients get no responses");
             Ok(())
         })
+    }
+
+    /// Waits for the open calls, and starts no new calls until the guard is dropped.
+    pub(crate) fn pause(&self) -> RwLockWriteGuard<'_, ()> {
+        block_on(self.shared.calling.write())
+    }
+
+    /// Commits one write through each member.
+    pub(crate) fn write_at_each_member(&self, cluster: &Cluster) -> Result<()> {
+        for node in 0..cluster.members {
+            let mut worker = Worker::new(cluster, CLIENTS, Some(node), &self.shared)?;
+            let write = Op::Write { key: 0, value: self.shared.next_number.load(Relaxed) };
+            retry(|| block_on(worker.call(node, write, None)))
+                .with_context(|| format!("{} commits nothing", cluster.nodes[node].name))?;
+        }
+        Ok(())
     }
 
     /// Waits for the open calls, and starts no new calls.
@@ -137,7 +160,13 @@ impl Worker {
     }
 
     async fn run(mut self, workload: Workload, mut rng: Rng) {
+        let shared = self.shared.clone();
         while !self.shared.is_stopping.load(Relaxed) {
+            let phase_ns = now_ns().unsigned_abs() % PERIOD_NS;
+            if phase_ns >= BURST_NS {
+                tokio::time::sleep(Duration::from_nanos(PERIOD_NS - phase_ns)).await;
+            }
+            let _calling = shared.calling.read().await;
             let step = (self.shared.answered.load(Relaxed) / CALLS_PER_STEP) as usize;
             let object = (step + rng.usize(..HOT_OBJECTS)) % OBJECTS;
             let op = workload.draw(&mut rng);

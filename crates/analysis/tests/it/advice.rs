@@ -209,5 +209,5 @@ fn real_requests_gain_nothing_from_a_proposal_that_it_does_not_announce() {
         "other actions",
         "other keys",
     ];
-    check_seeds(setups(8), &situations, |seed, tally| check_setup(&teams, seed, tally));
+    check_seeds(8, &situations, |seed, tally| check_setup(&teams, seed, tally));
 }

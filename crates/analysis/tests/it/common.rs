@@ -48,11 +48,6 @@ impl Dice {
     }
 }
 
-/// The number of generated setups. `ACCESS_SETUPS=1000` runs the full size.
-pub(crate) fn setups(short_size: u64) -> u64 {
-    std::env::var("ACCESS_SETUPS").map_or(short_size, |text| text.parse().unwrap())
-}
-
 pub(crate) fn key_arn(id: &str) -> String {
     format!("arn:aws:kms:{NAME}:{ACCOUNT}:key/{id}")
 }

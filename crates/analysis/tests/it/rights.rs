@@ -7,6 +7,7 @@ use conclave_analysis::access::{Key, Right, who_can};
 use conclave_kms::Caller;
 use conclave_kms::access::default_key_policy;
 use conclave_proto::v1;
+use conclave_seeds::Seeds;
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
 
@@ -293,9 +294,9 @@ impl Setup {
 
 #[test]
 fn the_answer_predicts_real_requests_of_every_principal() {
-    let setups = setups(20);
+    let seeds = Seeds::from_env(0..20);
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in 0..setups {
+    for seed in seeds.iter() {
         let dice = &mut Dice::new(seed);
         let setup = Setup::generate(dice);
         let model = read_model(&setup.domain);
@@ -342,8 +343,8 @@ fn the_answer_predicts_real_requests_of_every_principal() {
             }
         }
     }
-    println!("{setups} setups, {} requests: {counts:?}", counts.values().sum::<u64>());
-    assert_eq!(counts.len(), 7, "the setups lack a kind of answer");
+    println!("{} requests: {counts:?}", counts.values().sum::<u64>());
+    assert!(!seeds.expects_coverage() || counts.len() == 7, "the setups lack a kind of answer");
 }
 
 #[test]

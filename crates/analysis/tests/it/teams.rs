@@ -8,6 +8,7 @@ use conclave_kms::access::Settings;
 use conclave_kms::{Caller, Refusal, Request};
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::v1;
+use conclave_seeds::Seeds;
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
 
@@ -266,17 +267,22 @@ impl Tally {
     }
 }
 
-/// Checks `count` seeds, and a few more while one of the `situations` has not occurred.
+/// Checks the [`Seeds`], of which `count` are fixed, and a few more while one of the `situations`
+/// has not occurred.
 pub(crate) fn check_seeds(count: u64, situations: &[&str], check: impl Fn(u64, &mut Tally)) {
     const FURTHER_SEEDS_MAX: u64 = 60;
+    let seeds = Seeds::from_env(0..count);
     let mut tally = Tally::default();
-    let mut missing = situations.to_vec();
-    let mut seed = 0;
-    while seed < count || !missing.is_empty() {
-        assert!(seed < count + FURTHER_SEEDS_MAX, "no setup has produced {missing:?}");
+    for seed in seeds.iter() {
         check(seed, &mut tally);
-        missing.retain(|situation| !tally.0.contains_key(*situation));
-        seed += 1;
+    }
+    if !seeds.expects_coverage() {
+        return;
+    }
+    let mut further = count..count + if seeds.is_fixed() { FURTHER_SEEDS_MAX } else { 0 };
+    while let Some(missing) = situations.iter().find(|it| !tally.0.contains_key(**it)) {
+        let Some(seed) = further.next() else { panic!("no setup has produced {missing:?}") };
+        check(seed, &mut tally);
     }
 }
 

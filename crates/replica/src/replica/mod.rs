@@ -357,9 +357,16 @@ impl Replica {
         self.status().stopped.unwrap_or_else(|| "Raft has stopped".to_owned())
     }
 
-    /// Starts a snapshot in the background, regardless of the log's length.
+    /// Starts a snapshot in the background, regardless of the log's length. Does nothing before the
+    /// first entry is applied, because openraft would stop at the failed snapshot.
     pub fn trigger_snapshot(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
-        async move { self.core.raft.trigger().snapshot().await.map_err(|_| Unavailable) }.boxed()
+        async move {
+            if self.core.applied.read(|content| content.last_applied).is_none() {
+                return Ok(());
+            }
+            self.core.raft.trigger().snapshot().await.map_err(|_| Unavailable)
+        }
+        .boxed()
     }
 
     /// Purges the log through `upto` in the background, as far as the snapshot covers the entries.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_audit::Head;
+use conclave_planted_bugs::Bug;
 use conclave_proto::Feature;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::raft::snapshot_chunk::Part;
@@ -59,7 +60,8 @@ pub(crate) async fn receive_snapshot(
     let last = received.meta().last_log_id;
     let (applied, head) =
         core.applied.read(|content| (content.last_applied, content.state.head().clone()));
-    if applied.map(|id| id.index) > last.map(|id| id.index) {
+    let has_passed = applied.map(|id| id.index) > last.map(|id| id.index);
+    if has_passed && !Bug::PassedSnapshotRefused.is_active() {
         check(caller.as_ref())?;
         return match append_nothing(core, vote, last).await? {
             Ok(_) => Ok(respond(&vote)),

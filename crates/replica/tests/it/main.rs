@@ -7,3 +7,4 @@ mod common;
 mod log;
 mod log_support;
 mod recovery;
+mod search;

@@ -3,6 +3,7 @@
 use conclave_analysis::access::{Right, who_can};
 use conclave_kms::Request;
 use conclave_proto::v1;
+use conclave_seeds::Seeds;
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
 
@@ -126,7 +127,7 @@ fn request(operation: &str, arn: &str, tenant: Option<&str>) -> Request {
 #[test]
 fn the_answer_predicts_real_requests_of_other_accounts() {
     let mut allowed = 0;
-    for owner in [FIRST, PAY] {
+    let owners = [FIRST, PAY].map(|owner| {
         let domain = domain_with_users(owner);
         let model = owner.model(&domain);
         let mut situations = Vec::new();
@@ -140,21 +141,25 @@ fn the_answer_predicts_real_requests_of_other_accounts() {
                 }));
             }
         }
-        for seed in 0..setups(8) {
+        (owner, domain, model, situations)
+    });
+    let seeds = Seeds::from_env(0..8);
+    for seed in seeds.iter() {
+        for (owner, domain, model, situations) in &owners {
             let dice = &mut Dice::new(seed);
-            let metadata = owner.create_key(&domain, "");
+            let metadata = owner.create_key(domain, "");
             for _ in 0..dice.below(3) {
                 let grantees = [pick_caller(dice), SHOP.iam("root")];
                 let request = v1::CreateGrantRequest {
                     grantee_principal: dice.pick(&grantees),
                     ..grant(&metadata.arn, "", &[dice.pick(&["Encrypt", "GenerateDataKey"])])
                 };
-                must(&domain, &owner.admin(), request);
+                must(domain, &owner.admin(), request);
             }
             let statements = (0..=dice.below(5)).map(|_| statement(dice)).collect();
-            let key = owner.finish_key(&domain, metadata, statements);
-            let answer = who_can(&model, &key);
-            for situation in &situations {
+            let key = owner.finish_key(domain, metadata, statements);
+            let answer = who_can(model, &key);
+            for situation in situations {
                 let account = format!("account/{}", situation.team.id);
                 let caller = situation.team.principal(situation.user);
                 for operation in ["Encrypt", "GenerateDataKey", "PutKeyPolicy"] {
@@ -175,7 +180,7 @@ fn the_answer_predicts_real_requests_of_other_accounts() {
             }
         }
     }
-    assert!(allowed > 25, "only {allowed} requests have crossed");
+    assert!(!seeds.expects_coverage() || allowed > 25, "only {allowed} requests have crossed");
 }
 
 #[test]

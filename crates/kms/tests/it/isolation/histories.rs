@@ -4,12 +4,13 @@
 //! domain, and each account's part also runs on a domain in which the other account does nothing.
 //! Each response must be the same in both, byte for byte, and so must each refusal.
 //!
-//! `CONCLAVE_HISTORIES=5000` runs the long form, and `CONCLAVE_SEED=N` runs one history.
+//! [`Seeds`] has the variables that choose other seeds.
 
 use std::collections::BTreeSet;
 
 use conclave_crypto::SeededEntropy;
 use conclave_kms::{Refusal, Request, Response};
+use conclave_seeds::Seeds;
 use conclave_store::MemoryStore;
 use prost::Message;
 
@@ -25,13 +26,9 @@ const PAIRS: [[Team; 2]; 2] = [[PAY, SHOP], [FIRST, PAY]];
 
 #[test]
 fn no_request_of_one_account_changes_a_response_in_another() {
-    let number_from = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = match number_from("CONCLAVE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number_from("CONCLAVE_HISTORIES").unwrap_or(HISTORIES),
-    };
+    let seeds = Seeds::from_env(0..HISTORIES);
     let mut search = Search::new();
-    for seed in seeds.clone() {
+    for seed in seeds.iter() {
         // For the keys of each account, either their owner names the other account, or the reverse.
         let in_keys = [seed & 2 == 0, seed & 4 == 0];
         let namings = [0, 1].map(|at| Naming { in_keys: in_keys[at], in_roles: !in_keys[1 - at] });
@@ -40,11 +37,7 @@ fn no_request_of_one_account_changes_a_response_in_another() {
         }
     }
     // Requests that all fail for trivial reasons would prove nothing.
-    assert!(
-        seeds.end - seeds.start < HISTORIES || search.succeeded.len() >= 35,
-        "{:?}",
-        search.succeeded
-    );
+    assert!(!seeds.expects_coverage() || search.succeeded.len() >= 35, "{:?}", search.succeeded);
 }
 
 #[test]

@@ -5,14 +5,16 @@
 //! 3. Under `require`, the repository decrypts every ciphertext of generated material.
 //! 4. The use of a saved version never waits for the repository.
 //!
-//! `CONCLAVE_HISTORIES=5000` runs the long form, and `CONCLAVE_SEED=N` runs one history.
+//! [`Seeds`] has the variables that choose other seeds.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use conclave_crypto::{Entropy, SeededEntropy};
 use conclave_kms::journal::{JournalMode, RestoreEffect, read_settings};
 use conclave_kms::{KeySpec, KeyUsage, Plan};
 use conclave_proto::RefusalCause;
+use conclave_seeds::Seeds;
 use conclave_store::Outcome;
 
 use super::*;
@@ -53,11 +55,7 @@ struct History<'a> {
 
 #[test]
 fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
-    let number_from = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = match number_from("CONCLAVE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number_from("CONCLAVE_HISTORIES").unwrap_or(10),
-    };
+    let seeds = Seeds::from_env(0..10);
     let mut service = Service::with_journal("follow");
     let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
     let params = ImportParams::new(&mut service, &key, AES);
@@ -65,8 +63,7 @@ fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
     let start = service.store.clone();
     let start_ms = service.now_ms;
     let mut seen = BTreeMap::new();
-    for seed in seeds.clone() {
-        println!("CONCLAVE_SEED={seed}");
+    for seed in seeds.iter() {
         service.store = start.clone();
         service.now_ms = start_ms;
         service.entropy = SeededEntropy::from_number(seed + 1_000);
@@ -85,12 +82,15 @@ fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
             saves: Vec::new(),
             seen: &mut seen,
         };
-        history.send("olga", set_mode(if seed % 4 == 0 { "follow" } else { "require" }));
-        (0..STEPS).for_each(|_| history.step());
-        history.restore();
+        let ended = catch_unwind(AssertUnwindSafe(|| {
+            history.send("olga", set_mode(if seed % 4 == 0 { "follow" } else { "require" }));
+            (0..STEPS).for_each(|_| history.step());
+            history.restore();
+        }));
+        assert!(ended.is_ok(), "CONCLAVE_SEED={seed} repeats this history");
     }
     println!("{seen:?}");
-    if seeds.end - seeds.start > 1 {
+    if seeds.expects_coverage() {
         let cases =
             ["Created", "Extended", "conflict", "decrypted", "protected", "saved", "waited"];
         assert!(cases.iter().all(|case| seen.get(*case) > Some(&3)), "{seen:?}");

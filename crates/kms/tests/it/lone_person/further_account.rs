@@ -12,14 +12,15 @@ use conclave_kms::access::EnrolmentRule;
 use conclave_kms::{AccessKeyId, Action, Caller, Plan, Response, Scope};
 use conclave_pki::create_request;
 use conclave_proto::v1;
+use conclave_seeds::Seeds;
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, newest_key_version};
 use serde_json::json;
 
+use super::SEQUENCES;
 use super::attempts::{Attempt, Meaning, role_request, token_request};
 use super::domain::Domain;
 use super::resources::SPARE;
 use super::sequence::{Credential, pick};
-use super::{SEQUENCES, chosen_seeds};
 use crate::account_admin::{TEAM, add_operator, delete_principal, new_principal};
 use crate::certificates::{replacement_request, revoke, set_roles};
 use crate::common::approvals::{Signer, approval_id};
@@ -43,10 +44,10 @@ enum Escape {
 #[test]
 fn the_operators_of_a_further_account_gain_nothing_outside_it() {
     let mut search = Search::new();
-    let seeds = chosen_seeds();
+    let seeds = Seeds::from_env(0..SEQUENCES);
     let alone = [Rc::new(Signer::new(OPERATOR))];
     let whole_account = [OPERATOR, "team.ben", "team.all"].map(|name| Rc::new(Signer::new(name)));
-    for seed in seeds.clone() {
+    for seed in seeds.iter() {
         let people = if seed % 2 == 0 { &alone[..] } else { &whole_account };
         let escapes = search.run(seed, people);
         assert!(
@@ -55,7 +56,7 @@ fn the_operators_of_a_further_account_gain_nothing_outside_it() {
             search.steps.join("\n")
         );
     }
-    if seeds.end - seeds.start < SEQUENCES {
+    if !seeds.expects_coverage() {
         return;
     }
     // A search whose requests fail for trivial reasons would prove nothing.

@@ -3,8 +3,7 @@
 //! rights and restore backups in between. The `oracle` judges each request that succeeds.
 //! The person is in the first account, and in `further_account` in another.
 //!
-//! `CONCLAVE_SEQUENCES=100000` runs the long form. `CONCLAVE_SEED=N` runs the sequence N alone, or
-//! is the first seed of `CONCLAVE_SEQUENCES`.
+//! [`Seeds`] has the variables that choose other seeds.
 
 mod attempts;
 mod domain;
@@ -16,11 +15,11 @@ mod sequence;
 mod setup;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use conclave_kms::Action;
 use conclave_kms::access::{BuiltInRole, EnrolmentRule};
+use conclave_seeds::Seeds;
 
 use self::domain::{Domain, Fault};
 use self::oracle::Violation;
@@ -75,14 +74,14 @@ const ONLY_AUTHORIZED: [Action; 7] = [
 
 #[test]
 fn one_person_gets_no_further_right_counts_once_and_keeps_no_removed_right() {
-    let seeds = chosen_seeds();
+    let seeds = Seeds::from_env(0..SEQUENCES);
     let mut search = Search::new(EnrolmentRule::TwoPerson);
     assert!(search.domain.attempts.all.len() as u64 <= SEQUENCES, "raise SEQUENCES");
     let mut sent = BTreeSet::new();
     let mut authorized = BTreeSet::new();
     let mut succeeded = BTreeSet::new();
     let mut requests = 0;
-    for seed in seeds.clone() {
+    for seed in seeds.iter() {
         let ended = run(search.begin(seed), seed);
         assert!(ended.violations.is_empty(), "{}", ended.report(seed));
         for step in ended.steps_of_person() {
@@ -93,8 +92,8 @@ fn one_person_gets_no_further_right_counts_once_and_keeps_no_removed_right() {
             succeeded.extend(step.has_succeeded().then_some(action));
         }
     }
-    println!("the seeds {seeds:?} had {requests} requests of the person, and no violation");
-    if seeds.end - seeds.start < SEQUENCES {
+    println!("the sequences had {requests} requests of the person, and no violation");
+    if !seeds.expects_coverage() {
         return;
     }
 
@@ -180,13 +179,4 @@ fn run(mut sequence: Sequence<'_>, seed: u64) -> Progress {
     let ended = catch_unwind(AssertUnwindSafe(|| sequence.run(seed)));
     assert!(ended.is_ok(), "{}", sequence.progress.report(seed));
     sequence.progress
-}
-
-fn chosen_seeds() -> Range<u64> {
-    let number_from = |variable| std::env::var(variable).ok().map(|text| text.parse().unwrap());
-    let count = number_from("CONCLAVE_SEQUENCES");
-    match number_from("CONCLAVE_SEED") {
-        Some(first) => first..first + count.unwrap_or(1),
-        None => 0..count.unwrap_or(SEQUENCES),
-    }
 }

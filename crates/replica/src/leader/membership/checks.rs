@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use conclave_planted_bugs::Bug;
 use conclave_proto::store::Guard;
 use conclave_store::{GuardDigest, MAX_GUARDS_PER_TXN, RecordId, View};
 use openraft::errors::{ClientWriteError, Fatal, PreconditionFailed, RaftError};
@@ -73,7 +74,8 @@ impl Core {
         &self,
         ids: &[RaftId],
     ) -> Result<Option<RaftId>, MembershipChangeError> {
-        let deadline = Instant::now() + VOTER_DELAY_MAX;
+        let delay_max = if Bug::DistantVoterRefused.is_active() { POLL } else { VOTER_DELAY_MAX };
+        let deadline = Instant::now() + delay_max;
         let required =
             self.leader_metrics()?.last_log_index.unwrap_or(0).saturating_sub(VOTER_LAG_MAX);
         loop {

@@ -15,8 +15,8 @@ async fn distant_nodes_serve_after_they_were_idle() {
     let cluster = Cluster::initialized(3, |_| {}).await;
     let mut number = 0;
     for round_trip in [110, 300] {
-        cluster.links.delay(1..=3, Duration::from_millis(round_trip / 2)).await;
-        // The connections broke, so there may be another leader first.
+        cluster.links.delay(Duration::from_millis(round_trip / 2));
+        // The round trip has jumped, so there may be another leader first.
         for via in 1..=3 {
             number += 1;
             cluster.commit(via, number).await;
@@ -43,7 +43,7 @@ async fn distant_nodes_become_voters_of_a_busy_leader() {
     })
     .await;
     add_learners(&mut cluster, 1, &[2, 3]).await;
-    cluster.links.delay(1..=3, round_trip / 2).await;
+    cluster.links.delay(round_trip / 2);
     // A single client makes an entry of each call.
     let load = async {
         for number in 0.. {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use super::membership::add_learners;
 use crate::common::{Cluster, Tweak, all_chain_entries, commit, eventually, number_of, soon};
 use conclave_replica::Replica;
 
@@ -136,14 +137,14 @@ async fn a_node_that_is_ahead_of_the_leaders_snapshot_keeps_following() {
     cluster.converge().await;
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
-    cluster.links.hold_responses(leader, follower, true);
+    cluster.links.hold(follower, leader, true);
     cluster.commit(leader, 1).await;
     let index = take_first_snapshot(cluster.node(leader)).await;
     cluster.commit(leader, 2).await;
     cluster.converge().await;
     cluster.links.isolate(follower, true);
     purge(cluster.node(leader), index).await;
-    cluster.links.hold_responses(leader, follower, false);
+    cluster.links.hold(follower, leader, false);
     cluster.links.isolate(follower, false);
 
     cluster.commit(leader, 3).await;
@@ -152,6 +153,18 @@ async fn a_node_that_is_ahead_of_the_leaders_snapshot_keeps_following() {
     // The received file could outlast the retirement of a domain key.
     let left = std::fs::read_dir(cluster.data_dir(follower).join("snapshot")).unwrap();
     assert_eq!(left.count(), 0);
+}
+
+/// The node has no state to write, and openraft treats a failed snapshot as fatal.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_for_a_snapshot_does_not_stop_a_blank_node() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    cluster.start(2).await;
+    cluster.node(2).trigger_snapshot().await.unwrap();
+    cluster.commit(1, 0).await;
+    assert_eq!(cluster.node(2).status().stopped, None);
+    add_learners(&mut cluster, 1, &[2]).await;
+    cluster.converge().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

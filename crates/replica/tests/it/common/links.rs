@@ -1,7 +1,6 @@
-//! Connections between nodes. Each direction can be cut and restored separately.
+//! Connections between nodes. Each direction can be cut, held and restored separately.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,13 +8,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conclave_replica::PeerDialer;
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::Channel;
+
+const SMALL_WRITE_BYTES_MAX: usize = 4_000;
 
 /// The state of all links.
 #[derive(Default)]
@@ -24,40 +25,66 @@ pub struct Links {
     cut: Mutex<BTreeSet<(u64, u64)>>,
     /// The links that break at a write of more than [`SMALL_WRITE_BYTES_MAX`].
     small_only: Mutex<BTreeSet<(u64, u64)>>,
-    /// The links on which requests arrive, but no responses.
-    unanswered: Mutex<BTreeSet<(u64, u64)>>,
-    /// The one-way latency of new connections.
+    /// The senders and receivers between which all bytes wait.
+    held: watch::Sender<BTreeSet<(u64, u64)>>,
+    /// The one-way latency.
     delay: Mutex<Duration>,
     /// Written bytes plus connection attempts, by sender and receiver.
     sent: Mutex<BTreeMap<(u64, u64), u64>>,
+    /// The caller and the callee of each connection, and the task that carries its bytes.
+    connections: Mutex<Vec<(u64, u64, AbortHandle)>>,
 }
 
 impl Links {
     pub fn isolate(&self, node: u64, isolated: bool) {
-        set(&self.isolated, node, isolated);
+        set(&mut self.isolated.lock(), node, isolated);
+        self.reset_connections(|from, to| self.is_cut(from, to));
     }
 
+    /// Resets and refuses the connections that `from` opens to `to`.
     pub fn cut(&self, from: u64, to: u64, cut: bool) {
-        set(&self.cut, (from, to), cut);
+        set(&mut self.cut.lock(), (from, to), cut);
+        self.reset_connections(|from, to| self.is_cut(from, to));
     }
 
     /// Lets votes and heartbeats pass, but no large log entry. An attacker tells both apart by size.
     pub fn drop_large_writes(&self, from: u64, to: u64, drops: bool) {
-        set(&self.small_only, (from, to), drops);
+        set(&mut self.small_only.lock(), (from, to), drops);
     }
 
-    /// Holds back the responses to the calls of `from`. A later cut loses them.
-    pub fn hold_responses(&self, from: u64, to: u64, holds: bool) {
-        set(&self.unanswered, (from, to), holds);
+    /// Holds back the requests and the responses that `from` sends to `to`. As in the socket of a
+    /// paused process, they arrive later even if the sender has given up. A cut loses them.
+    pub fn hold(&self, from: u64, to: u64, holds: bool) {
+        self.held.send_modify(|held| set(held, (from, to), holds));
     }
 
-    /// Sets the one-way latency of all links, and breaks the open connections.
-    pub async fn delay(&self, nodes: impl Iterator<Item = u64>, one_way: Duration) {
+    /// Resets the connections that are held in either direction.
+    pub fn lose_held_bytes(&self) {
+        let held = self.held.borrow().clone();
+        self.reset_connections(|a, b| held.contains(&(a, b)) || held.contains(&(b, a)));
+    }
+
+    /// Sets the one-way latency of all links.
+    pub fn delay(&self, one_way: Duration) {
         *self.delay.lock() = one_way;
-        let nodes: Vec<u64> = nodes.collect();
-        nodes.iter().for_each(|id| self.isolate(*id, true));
-        tokio::time::sleep(2 * POLL).await;
-        nodes.iter().for_each(|id| self.isolate(*id, false));
+    }
+
+    /// Ends all faults.
+    pub fn heal(&self) {
+        self.isolated.lock().clear();
+        self.cut.lock().clear();
+        self.small_only.lock().clear();
+        self.held.send_modify(BTreeSet::clear);
+        self.delay(Duration::ZERO);
+    }
+
+    fn reset_connections(&self, is_reset: impl Fn(u64, u64) -> bool) {
+        self.connections.lock().retain(|(from, to, task)| {
+            if is_reset(*from, *to) {
+                task.abort();
+            }
+            !task.is_finished()
+        });
     }
 
     fn is_cut(&self, from: u64, to: u64) -> bool {
@@ -77,10 +104,60 @@ impl Links {
     pub fn dialer(self: &Arc<Self>, from: u64) -> Arc<dyn PeerDialer> {
         Arc::new(Dialer { links: self.clone(), from })
     }
+
+    async fn connect(self: Arc<Self>, from: u64, to: u64, address: String) -> io::Result<Link> {
+        self.note(from, to, 1);
+        if self.is_cut(from, to) {
+            return Err(io::Error::from(io::ErrorKind::ConnectionRefused));
+        }
+        let far = TcpStream::connect(address).await?;
+        far.set_nodelay(true)?;
+        let (near, middle) = tokio::io::duplex(1 << 20);
+        let links = self.clone();
+        let task = tokio::spawn(async move {
+            let (from_near, to_near) = tokio::io::split(middle);
+            let (from_far, to_far) = far.into_split();
+            let requests = links.carry((from, to), from_near, to_far);
+            let responses = links.carry((to, from), from_far, to_near);
+            tokio::join!(requests, responses);
+        });
+        self.connections.lock().push((from, to, task.abort_handle()));
+        Ok(Link { near, links: self, from, to })
+    }
+
+    /// Carries one direction of a connection, with the delay and the holds of that direction.
+    async fn carry(
+        &self,
+        direction: (u64, u64),
+        mut source: impl AsyncRead + Unpin,
+        mut sink: impl AsyncWrite + Unpin,
+    ) {
+        let (sender, mut under_way) = mpsc::unbounded_channel();
+        let read = async move {
+            let mut bytes = vec![0; 64 << 10];
+            while let Ok(read @ 1..) = source.read(&mut bytes).await {
+                let _ = sender.send((Instant::now() + *self.delay.lock(), bytes[..read].to_vec()));
+            }
+        };
+        let write = async move {
+            let mut held = self.held.subscribe();
+            while let Some((arrives, bytes)) = under_way.recv().await {
+                // Even a timer that has expired waits for the next millisecond.
+                if arrives > Instant::now() {
+                    tokio::time::sleep_until(arrives).await;
+                }
+                held.wait_for(|held| !held.contains(&direction)).await.unwrap();
+                if sink.write_all(&bytes).await.is_err() {
+                    return;
+                }
+            }
+            let _ = sink.shutdown().await;
+        };
+        tokio::join!(read, write);
+    }
 }
 
-fn set<T: Ord>(set: &Mutex<BTreeSet<T>>, value: T, present: bool) {
-    let mut set = set.lock();
+fn set<T: Ord>(set: &mut BTreeSet<T>, value: T, present: bool) {
     if present {
         set.insert(value);
     } else {
@@ -94,90 +171,23 @@ struct Dialer {
 }
 
 impl PeerDialer for Dialer {
+    /// The server's own channel, whose pings end a connection that is held for long.
     fn dial(&self, name: &str, addr: &str) -> Channel {
         let to: u64 = name.trim_start_matches("node-").parse().unwrap();
-        let (links, from) = (self.links.clone(), self.from);
-        let connector = tower::service_fn(move |uri: Uri| {
-            let links = links.clone();
-            async move {
-                links.note(from, to, 1);
-                if links.is_cut(from, to) {
-                    return Err(io::Error::from(io::ErrorKind::ConnectionRefused));
-                }
-                let tcp = TcpStream::connect(uri.authority().unwrap().as_str()).await?;
-                tcp.set_nodelay(true)?;
-                let one_way = *links.delay.lock();
-                let tcp: Box<dyn Stream> = match one_way {
-                    Duration::ZERO => Box::new(tcp),
-                    one_way => Box::new(delayed(tcp, one_way)),
-                };
-                let next_check = Box::pin(tokio::time::sleep(POLL));
-                Ok(TokioIo::new(Link { tcp, links, from, to, next_check }))
-            }
-        });
-        Endpoint::from_shared(format!("http://{addr}"))
-            .unwrap()
-            .connect_timeout(Duration::from_secs(2))
-            .connect_with_connector_lazy(connector)
+        let links = self.links.clone();
+        let from = self.from;
+        let address = addr.to_owned();
+        let connect = move || links.clone().connect(from, to, address.clone());
+        conclave_transport::lazy_channel(addr, connect).unwrap()
     }
 }
 
-const POLL: Duration = Duration::from_millis(20);
-const SMALL_WRITE_BYTES_MAX: usize = 4_000;
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// Adds latency to both directions of `far`.
-fn delayed(far: TcpStream, one_way: Duration) -> DuplexStream {
-    let (near, middle) = tokio::io::duplex(1 << 20);
-    let ((from_near, to_near), (from_far, to_far)) = (tokio::io::split(middle), far.into_split());
-    tokio::spawn(carry(from_near, to_far, one_way));
-    tokio::spawn(carry(from_far, to_near, one_way));
-    near
-}
-
-async fn carry(
-    mut from: impl AsyncRead + Unpin + Send + 'static,
-    mut to: impl AsyncWrite + Unpin,
-    one_way: Duration,
-) {
-    let (sender, mut under_way) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
-        let mut bytes = vec![0; 64 << 10];
-        while let Ok(read @ 1..) = from.read(&mut bytes).await {
-            let _ = sender.send((Instant::now() + one_way, bytes[..read].to_vec()));
-        }
-    });
-    while let Some((arrives, bytes)) = under_way.recv().await {
-        tokio::time::sleep_until(arrives).await;
-        if to.write_all(&bytes).await.is_err() {
-            return;
-        }
-    }
-    let _ = to.shutdown().await;
-}
-
-/// A connection that breaks soon after its link is cut.
+/// The caller's end of a connection.
 struct Link {
-    tcp: Box<dyn Stream>,
+    near: DuplexStream,
     links: Arc<Links>,
     from: u64,
     to: u64,
-    next_check: Pin<Box<tokio::time::Sleep>>,
-}
-
-impl Link {
-    /// Fails if the link is cut. Otherwise schedules the next check.
-    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        if self.links.is_cut(self.from, self.to) {
-            return Err(io::Error::from(io::ErrorKind::ConnectionReset));
-        }
-        while self.next_check.as_mut().poll(cx).is_ready() {
-            self.next_check.as_mut().reset(tokio::time::Instant::now() + POLL);
-        }
-        Ok(())
-    }
 }
 
 impl AsyncRead for Link {
@@ -186,11 +196,10 @@ impl AsyncRead for Link {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.check(cx)?;
-        if self.links.unanswered.lock().contains(&(self.from, self.to)) {
-            return Poll::Pending;
+        if self.links.is_cut(self.from, self.to) {
+            return Poll::Ready(Err(io::Error::from(io::ErrorKind::ConnectionReset)));
         }
-        Pin::new(&mut self.tcp).poll_read(cx, buf)
+        Pin::new(&mut self.near).poll_read(cx, buf)
     }
 }
 
@@ -205,7 +214,7 @@ impl AsyncWrite for Link {
         if is_too_large || self.links.is_cut(self.from, self.to) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::ConnectionReset)));
         }
-        let written = Pin::new(&mut self.tcp).poll_write(cx, buf);
+        let written = Pin::new(&mut self.near).poll_write(cx, buf);
         if let Poll::Ready(Ok(bytes)) = written {
             self.links.note(self.from, self.to, bytes);
         }
@@ -213,10 +222,10 @@ impl AsyncWrite for Link {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_flush(cx)
+        Pin::new(&mut self.near).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_shutdown(cx)
+        Pin::new(&mut self.near).poll_shutdown(cx)
     }
 }

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
-use conclave_replica::{AuditLogError, PeerNode, ProposeError, Replica, ReplicaConfig, TxnOutcome};
+use conclave_replica::{
+    AuditLogError, PeerNode, ProposeError, Replica, ReplicaConfig, SNAPSHOT_EVERY, TxnOutcome,
+};
 use conclave_store::{Kind, RecordId, RecordUse, Revision, TxnBody, Write};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::oneshot;
@@ -39,6 +41,8 @@ pub struct Cluster {
     ports: BTreeMap<u64, TcpSocket>,
     /// Applies to each later start of a node.
     pub tweak: Tweak,
+    /// The entries between two snapshots, unless `tweak` sets them.
+    pub snapshot_every: u64,
 }
 
 impl Cluster {
@@ -55,11 +59,17 @@ impl Cluster {
     }
 
     pub fn empty(tweak: Tweak) -> Cluster {
+        Cluster::empty_in(&std::env::temp_dir(), tweak)
+    }
+
+    /// A cluster without nodes, whose files are below `parent`.
+    pub fn empty_in(parent: &Path, tweak: Tweak) -> Cluster {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
-        let dir = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir_in(parent).unwrap();
         let (links, nodes, ports) = Default::default();
-        Cluster { dir, links, nodes, host: random_loopback_address(), ports, tweak }
+        let host = random_loopback_address();
+        Cluster { dir, links, nodes, host, ports, tweak, snapshot_every: SNAPSHOT_EVERY }
     }
 
     pub fn data_dir(&self, id: u64) -> PathBuf {
@@ -95,6 +105,7 @@ impl Cluster {
 
     pub fn config(&self, id: u64, dir: &Path) -> ReplicaConfig {
         let mut config = ReplicaConfig::new(dir, "test", DOMAIN, id, format!("node-{id}"));
+        config.snapshot_every = self.snapshot_every;
         (self.tweak)(&mut config);
         config
     }

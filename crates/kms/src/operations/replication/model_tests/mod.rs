@@ -1,7 +1,7 @@
 //! Random histories of one key in three domains, with cuts, delayed and repeated messages,
 //! restores, removed links and promotions. The histories run the real operations on real stores.
 //!
-//! `CONCLAVE_HISTORIES=100000` runs the long form, and `CONCLAVE_SEED=N` prints one history.
+//! [`Seeds`] has the variables that choose other seeds.
 
 mod domain;
 mod invariants;
@@ -9,6 +9,8 @@ mod world;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use conclave_seeds::Seeds;
 
 use self::domain::Domain;
 use self::world::{Counts, World};
@@ -21,25 +23,16 @@ const RARE_SEEDS: &[u64] = &[
     66444, // After two restores, each copy takes the other for the primary.
 ];
 
-fn number_from(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|text| text.parse().unwrap())
-}
-
 #[test]
 fn histories_keep_the_invariants_and_heal() {
-    let seeds: BTreeSet<_> = match number_from("CONCLAVE_SEED") {
-        Some(seed) => [seed].into(),
-        None => (0..number_from("CONCLAVE_HISTORIES").unwrap_or(60))
-            .chain(RARE_SEEDS.iter().copied())
-            .collect(),
-    };
+    let seeds = Seeds::from_env((0..60).chain(RARE_SEEDS.iter().copied()));
     let threads = std::thread::available_parallelism().unwrap().get();
-    let run_share = |thread| {
+    let run_share = || {
         let (domains, mut counts, mut failed) = (Domain::linked_three(), Counts::new(), Vec::new());
-        for &seed in seeds.iter().skip(thread).step_by(threads) {
+        for seed in seeds.iter() {
             let mut world = World::new(&domains, seed);
             let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
-            if seeds.len() == 1 {
+            if seeds.is_single() {
                 println!("{}", world.log.join("\n"));
             }
             if ended.is_err() {
@@ -52,7 +45,7 @@ fn histories_keep_the_invariants_and_heal() {
     };
     let (mut counts, mut failed) = (Counts::new(), BTreeSet::new());
     std::thread::scope(|scope| {
-        let running: Vec<_> = (0..threads).map(|n| scope.spawn(move || run_share(n))).collect();
+        let running: Vec<_> = (0..threads).map(|_| scope.spawn(run_share)).collect();
         for (its_counts, its_failed) in running.into_iter().map(|thread| thread.join().unwrap()) {
             its_counts.into_iter().for_each(|(what, n)| *counts.entry(what).or_default() += n);
             failed.extend(its_failed);
@@ -70,7 +63,7 @@ fn histories_keep_the_invariants_and_heal() {
         "extra version",
         "RotationAfterMerge",
     ];
-    for event in events.iter().filter(|_| seeds.len() > 1) {
+    for event in events.iter().filter(|_| seeds.expects_coverage()) {
         assert!(counts.contains_key(*event), "no history had the event {event}");
     }
 }
