@@ -6,13 +6,16 @@
 
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 tools="$target/tools"
+# Any file that all checks can read serves as a lock.
+apt_lock="$(realpath "${BASH_SOURCE[0]}")"
 export PATH="$PATH:$tools/bin:$tools/usr/bin"
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
 # install_packages PACKAGE...: installs Debian packages, or exits with the command for an administrator.
 install_packages() {
-  { apt-get update && apt-get install -y --no-install-recommends "$@"; } >/dev/null || {
+  # apt fails beside another apt, so checks that run side by side take turns.
+  { flock 9 && apt-get update 9<&- && apt-get install -y --no-install-recommends "$@" 9<&-; } 9<"$apt_lock" >/dev/null || {
     echo "These packages are needed (Debian, as root: apt-get install $*)" >&2
     exit 1
   }

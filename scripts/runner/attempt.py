@@ -1,6 +1,7 @@
 """One execution of a check: a shell whose output goes to the check's log."""
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -25,9 +26,10 @@ class Attempt:
         self._began = time.monotonic()
         self._log = results.log(check)
         self._shown_bytes: int | None = None
+        variables = f"check_folder={shlex.quote(str(self._log.parent))} seed={check.seed}"
         # The shell stays in the runner's process group, so Ctrl-C and a kill of the group reach it.
         self._process = subprocess.Popen(
-            ["bash", "-c", f'{PRELUDE}; check_folder="$1"; shift\n{check.command}', check.name, self._log.parent],
+            ["bash", "-c", f"{PRELUDE}; {variables}\n{check.command}", check.name],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

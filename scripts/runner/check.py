@@ -1,7 +1,9 @@
 """A row of the table, and the selection of rows by name."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from runner.subjects import NONE
 
 
 class UsageError(Exception):
@@ -23,6 +25,12 @@ class Check:
     builds_binary: bool = False
     # Whether a failure ends the run.
     is_required: bool = False
+    # Whether the row runs in every run, even if it has passed.
+    is_repeated: bool = False
+    # A pattern for the parts that the check may leave out and still pass.
+    allowed_skips: str = ".*"
+    # The value of `$seed` in the command. The program that selects the row chooses it.
+    seed: str = NONE
     # A row without a track has the machine alone. Neighbouring rows with different tracks run side by side.
     track: str = ""
 
@@ -46,3 +54,7 @@ def with_prerequisites(selected: Sequence[Check], checks: Sequence[Check]) -> li
         if check.name in names:
             names.update(check.needs)
     return [check for check in checks if check.name in names]
+
+
+def with_seed(checks: Sequence[Check], seed: int) -> list[Check]:
+    return [replace(check, seed=str(seed)) if "$seed" in check.command else check for check in checks]

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # The functions that the commands of table.py call. The runner sources this file before each command, and sets
-# `check_folder` to a directory for the check's files.
+# `check_folder` to a directory for the check's files, and `seed` to the check's first seed.
 
 . scripts/lib/tools.sh
 . scripts/lib/test-build.sh
@@ -86,8 +86,45 @@ soak_folder() {
 
 # jepsen ARGUMENT...: runs the optimized fault harness.
 jepsen() {
-  [ "$CONCLAVE_BIN" = "$target/release/conclave" ] || build_drivers
+  [ "$CONCLAVE_BIN" = "$target/release/conclave" ] || build_drivers || return
   "$target/release/jepsen" --conclave "$CONCLAVE_BIN" --out "$(soak_folder)" "$@"
+}
+
+# fault_runs SEED SECONDS FAULT...: eight rounds of each fault, with consecutive seeds. With SECONDS other than 0, goes
+# round the faults until that time is over instead. The workloads membership and rekeying contain all others.
+fault_runs() {
+  local first="$1" seconds="$2" faults=("${@:3}") topologies=(2+2+1 2+1 2+2) status=0 seed fault plan
+  SECONDS=0
+  for ((seed = first; seconds == 0 ? seed < first + ${#faults[@]} : seed == first || SECONDS < seconds; seed++)); do
+    fault="${faults[seed % ${#faults[@]}]}"
+    # The harness derives the distance between snapshots from seed % 3, so no choice below does.
+    if [[ "$fault" == region-* ]]; then
+      plan=(--workload rekeying --topology "${topologies[seed / 3 % 3]}")
+    elif ((seed % 2)); then
+      plan=(--workload membership --nodes "$((4 + seed / 2 % 2))")
+    else
+      plan=(--workload rekeying --nodes "$((3 + seed / 6 % 3))")
+    fi
+    ((seed % 5)) || plan+=(--seal operator)
+    ((seed % 7 > 1)) || plan+=(--ipv6)
+    jepsen run --fault "$fault" --rounds 8 --seed "$seed" "${plan[@]}" || status=1
+  done
+  echo "searched the seeds $first to $((seed - 1))"
+  return "$status"
+}
+
+# optimized_nextest ARGUMENT...: runs tests of the crates with searches. All searches share this one build.
+optimized_nextest() {
+  cargo nextest run --release --locked --tests --package=conclave-{replica,kms,analysis} "$@"
+}
+
+# search SEED SECONDS FILTERSET: runs the searches of the filter side by side, from this seed on.
+search() {
+  CONCLAVE_FIRST_SEED="$1" CONCLAVE_SEARCH_SECS="$2" optimized_nextest --profile soak --test-threads 8 \
+    --success-output final --filterset "$3" 2>&1 | tee "$check_folder/search"
+  if grep -q 'too few to check the coverage' "$check_folder/search"; then
+    echo "!! A search has had too little time to check that it reaches its rare states."
+  fi
 }
 
 # soak_tests FILTERSET [ARGUMENT...]: runs tests of the test build, whose nodes and commands are the binary under test.
@@ -145,6 +182,13 @@ build_next_version() {
   local binary
   binary="$(scripts/build-next-version)"
   install -D "$binary" "$CONCLAVE_NEXT_BIN"
+}
+
+# upgrade_from COMMIT: a rolling upgrade from an unoptimized build of a release, and back.
+upgrade_from() {
+  local binary
+  binary="$(scripts/compatibility/build-release --unoptimized "$1")"
+  CONCLAVE_RELEASED_BIN="$binary" ignored_tests operations::rolling_upgrade::release
 }
 
 compare_with_peers() {

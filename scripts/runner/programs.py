@@ -1,6 +1,7 @@
 """The command lines of scripts/test, scripts/soak and scripts/release. The head of each script explains its arguments."""
 
 import os
+import secrets
 import shlex
 import shutil
 import tempfile
@@ -9,9 +10,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from lib.figures import catalog
 from runner import report, subjects, table
-from runner.check import Check, UsageError, select, with_prerequisites
+from runner.check import Check, UsageError, select, with_prerequisites, with_seed
 from runner.results import SKIP_MARK, Results, State
 from runner.run import Run
 
@@ -24,6 +24,7 @@ PROGRAM_SOURCES = [
     ":(glob,exclude)crates/*/tests/**",
     ":(exclude)crates/testing",
 ]
+SEED_BITS = 32
 
 
 def test(arguments: list[str]) -> int:
@@ -65,17 +66,23 @@ def run_steps(names: Sequence[str], binary: Path) -> int:
 
 def soak(arguments: list[str]) -> int:
     if arguments == ["--list"]:
-        print(*table.list_soak_pieces(), sep="\n")
+        for check in table.SOAK:
+            print(f"{check.name:18} {check.command}")
         return 0
     refuse_options(arguments[:1])
-    parts = select(table.SOAK, arguments[:1])
+    seed = parse_number(os.environ.pop("CONCLAVE_FIRST_SEED", "") or str(secrets.randbits(SEED_BITS)))
+    is_timed = len(arguments) == 1 and arguments[0][:1].isdigit()
+    parts = table.plan_soak(60 * parse_number(arguments[0])) if is_timed else select(table.SOAK, arguments[:1])
+    parts = with_seed(parts, seed)
     release_build = find_target() / "release/conclave"
     setup = [table.SOAK_TOOLS] if os.environ.get("CONCLAVE_BIN") else [table.SOAK_TOOLS, table.SOAK_BUILD]
     binary = choose_binary(release_build)
     os.environ.update(CARGO_INCREMENTAL="0", CONCLAVE_SOAK="1")
+    if is_timed:
+        return run_once([*setup, *parts], binary)
     if len(arguments) > 1:
-        if arguments[0] not in table.SOAK_PIECES:
-            raise UsageError(f"Give one part; only {' and '.join(table.SOAK_PIECES)} take further names.")
+        if arguments[0] not in ("regions", "upgrade"):
+            raise UsageError("Give one part; only regions and upgrade take further names.")
         # A selection does not count as the whole part, so its result is not kept.
         return run_once([*setup, replace(parts[0], command=f"{parts[0].command} {shlex.join(arguments[1:])}")], binary)
     results = Results(find_target() / "soak/results", binary, fingerprint_program)
@@ -92,18 +99,23 @@ def release(arguments: list[str]) -> int:
     os.environ["CONCLAVE_PACKAGES"] = str(candidate / "packages")
     os.environ["CONCLAVE_NEXT_BIN"] = str(candidate / "next/conclave")
     results = Results(candidate / "results", choose_binary(candidate / "installed/bin/conclave"), fingerprint_program)
+    seed = subjects.derive_seed(SEED_BITS)
+    proofs = with_seed(table.RELEASE, seed)
+    all_parts = [*proofs, *(check for check in table.FIGURES if check not in proofs)]
     if arguments == ["--list"]:
-        for check in table.RELEASE:
-            print(f"{check.name:34} {check.command}")
+        for title, parts in {"The release": proofs, "The figures": table.FIGURES}.items():
+            print(f"{title}:")
+            for check in parts:
+                print(f"  {check.name:26} {check.track or 'alone':8} {check.command}")
         return 0
     if arguments == ["--table"]:
-        return int(not report.print_table(table.RELEASE, results))
+        return int(not report.print_table(proofs, results))
 
     option = ""
     match arguments:
         case ["--figures"]:
             option = "--failed"
-            names = [*catalog.PARTS, "figures"]
+            names = [check.name for check in table.FIGURES]
         case ["--again"]:
             raise UsageError(f"--again needs the names of parts. To start over, delete {candidate}.")
         case ["--again" | "--failed" | "--outdated" as option, *names]:
@@ -111,37 +123,27 @@ def release(arguments: list[str]) -> int:
         case _:
             names = arguments
     refuse_options(names)
-    selected = select(table.RELEASE, names)
+    selected = select(all_parts, names) if names else proofs
     if not can_mount():
         raise UsageError("The proofs make namespaces and mount disks, so they need root.")
-    repeated = []
-    if option == "--again":
-        repeated = list(selected)
-    elif option == "--failed":
-        repeated = [check for check in selected if results.state(check) is State.FAILED]
-    if arguments == ["--figures"]:
-        repeated += select(table.RELEASE, ["figures"])
-    return prove(selected, repeated, table.RELEASE, results)
-
-
-def prove(selected: Sequence[Check], repeated: Sequence[Check], parts: Sequence[Check], results: Results) -> int:
-    """Runs the selected parts that are due or to be repeated, and ends with the table of all `parts`."""
-    checks = with_prerequisites(selected, parts)
+    checks = with_prerequisites(selected, all_parts)
     with results.lock():
         # All are forgotten first, so that the next run resumes an interrupted repetition.
         for check in checks:
+            has_failed = results.state(check).is_failure
+            is_named = check in selected and (option == "--again" or (option == "--failed" and has_failed))
             # Nothing can run after a failed build, so it is always due.
-            if check in repeated or (check.is_required and results.state(check) is State.FAILED):
+            if is_named or (has_failed and check in select(all_parts, ["build"])):
                 results.forget(check)
         status = Run(checks, results).execute()
-        report.print_table(parts, results)
+        report.print_table(proofs if set(checks) <= set(proofs) else checks, results)
         return status or int(any(results.state(check) is not State.PASSED for check in checks))
 
 
 def resume(setup: Sequence[Check], checks: Sequence[Check], results: Results, repeats_all: bool) -> int:
     """Runs the setup, and then the checks that have not passed, or all of them."""
     for check in [*setup, *checks]:
-        if repeats_all or check in setup or results.read(check).verdict is State.FAILED:
+        if repeats_all or check in setup or results.read(check).verdict.is_failure:
             results.forget(check)
     began = time.monotonic()
     run = Run([*setup, *checks], results)
@@ -181,6 +183,12 @@ def choose_binary(default: Path) -> Path:
 
 def fingerprint_program() -> str:
     return subjects.fingerprint(PROGRAM_SOURCES)
+
+
+def parse_number(text: str) -> int:
+    if not (text.isascii() and text.isdigit()):
+        raise UsageError(f"{text} is not a whole number.")
+    return int(text)
 
 
 def refuse_options(names: Sequence[str]) -> None:

@@ -1,5 +1,6 @@
 """The closing lines of a run."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 
@@ -21,6 +22,8 @@ def print_summary(run: Run, seconds: float, status: int) -> None:
             continue
         result = run.results.read(check)
         name = check.name
+        if result.seed != subjects.NONE:
+            name += f", seeds {describe_seeds(check, run.results)}"
         if check in run.resumed:
             name += ", in an earlier run"
             seconds += result.seconds
@@ -35,14 +38,15 @@ def print_summary(run: Run, seconds: float, status: int) -> None:
 
 def print_table(checks: Sequence[Check], results: Results) -> bool:
     """Prints the results as Markdown. Returns whether all checks have passed with the present binary."""
-    row = "| {:30} | {:11} | {:>7} | {:16} | {:12} |".format
-    print("", row("part", "result", "minutes", "commit", "binary"), "|---|---|---:|---|---|", sep="\n")
+    row = "| {:30} | {:11} | {:>7} | {:16} | {:12} | {} |".format
+    print("", row("part", "result", "minutes", "commit", "binary", "seeds"), "|---|---|---:|---|---|---|", sep="\n")
     states: Counter[State] = Counter()
     for check in checks:
         result = results.read(check)
         state = results.state(check)
         states[state] += 1
-        print(row(check.name, state, format_time(result.seconds), result.commit, result.digest))
+        seeds = describe_seeds(check, results)
+        print(row(check.name, state, format_time(result.seconds), result.commit, result.digest, seeds))
     counts = ", ".join(f"{states[state]} {state}" for state in State if states[state])
     total = format_time(sum(results.read(check).seconds for check in checks)).strip()
     print(f"\n{counts}. The times of the parts add up to {total} minutes.")
@@ -58,9 +62,19 @@ def list_notes(check: Check, results: Results) -> list[str]:
     notes = results.skips(check)
     if results.read(check).verdict is State.PASSED:
         for attempt in results.earlier_attempts(check):
-            event = "failed" if attempt.verdict is State.FAILED else "was interrupted"
-            notes.append(f"{event} before, after {attempt.seconds} s, at commit {attempt.commit}.")
+            event = "failed" if attempt.verdict.is_failure else "was interrupted"
+            seed = "" if attempt.seed == subjects.NONE else f", from seed {attempt.seed}"
+            notes.append(f"{event} before, after {attempt.seconds} s, at commit {attempt.commit}{seed}.")
     return [f"{SKIP_MARK}{check.name}: {note}" for note in notes]
+
+
+def describe_seeds(check: Check, results: Results) -> str:
+    """The first seed, and the last one that every search of the check has reached, if they name it."""
+    first = results.read(check).seed
+    if first == subjects.NONE:
+        return first
+    lasts = re.findall(rf"searched the seeds {first} to (\d+)", results.log(check).read_text(errors="replace"))
+    return f"{first} to {min(map(int, lasts))}" if lasts else f"from {first}"
 
 
 def format_time(seconds: float) -> str:

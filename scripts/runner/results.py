@@ -11,6 +11,7 @@ Each check has a directory with these files:
 
 import fcntl
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import astuple, dataclass, replace
@@ -28,10 +29,16 @@ SKIP_MARK = "!! "
 class State(StrEnum):
     PASSED = "passed"
     FAILED = "FAILED"
+    # The command has succeeded, but has left out a part that its row demands.
+    SKIPPED = "SKIPPED"
     INTERRUPTED = "interrupted"
     # The result belongs to another binary or to other sources.
     OUTDATED = "outdated"
     NOT_RUN = "not run"
+
+    @property
+    def is_failure(self) -> bool:
+        return self in (State.FAILED, State.SKIPPED)
 
 
 @dataclass(frozen=True)
@@ -42,11 +49,12 @@ class Result:
     digest: str = NONE
     sources: str = NONE
     processor_seconds: int = 0
+    seed: str = NONE
 
     @classmethod
     def parse(cls, line: str) -> "Result":
-        verdict, seconds, commit, digest, sources, processor_seconds = line.split()
-        return cls(State(verdict), int(seconds), commit, digest, sources, int(processor_seconds))
+        verdict, seconds, commit, digest, sources, processor_seconds, seed = line.split()
+        return cls(State(verdict), int(seconds), commit, digest, sources, int(processor_seconds), seed)
 
     def format(self) -> str:
         return " ".join(map(str, astuple(self))) + "\n"
@@ -76,7 +84,7 @@ class Results:
 
     def state(self, check: Check) -> State:
         result = self.read(check)
-        if result.verdict not in (State.PASSED, State.FAILED):
+        if result.verdict in (State.NOT_RUN, State.INTERRUPTED):
             return result.verdict
         if result.sources != self.fingerprint() or result.digest != self._digest(check):
             return State.OUTDATED
@@ -90,7 +98,7 @@ class Results:
         return sorted({line.removeprefix(SKIP_MARK) for line in lines if line.startswith(SKIP_MARK)})
 
     def earlier_attempts(self, check: Check) -> list[Result]:
-        """The attempts with the present sources that failed or were interrupted."""
+        """The attempts with the present sources that did not pass."""
         file = self.folder / check.name / "earlier"
         attempts = map(Result.parse, file.read_text().splitlines() if file.exists() else [])
         return [attempt for attempt in attempts if attempt.sources == self.fingerprint()]
@@ -102,7 +110,7 @@ class Results:
         """Makes the check due."""
         folder = self.folder / check.name
         result = self.read(check)
-        if result.verdict in (State.FAILED, State.INTERRUPTED):
+        if result.verdict not in (State.NOT_RUN, State.PASSED):
             with (folder / "earlier").open("a") as file:
                 file.write(result.format())
         (folder / "result").unlink(missing_ok=True)
@@ -117,17 +125,29 @@ class Results:
         log.touch()
         log.with_name("command").write_text(f"{check.command}\n")
         log.with_name("machine").write_text(f"{subjects.describe_machine()}\n")
-        begun = Result(State.INTERRUPTED, 0, subjects.describe_commit(), self._digest(check), self.fingerprint())
+        begun = Result(
+            verdict=State.INTERRUPTED,
+            commit=subjects.describe_commit(),
+            digest=self._digest(check),
+            sources=self.fingerprint(),
+            seed=check.seed,
+        )
         self._write(check, begun)
         return begun
 
-    def finish(self, check: Check, result: Result) -> None:
+    def finish(self, check: Check, result: Result) -> State:
+        """Keeps the result of an attempt, and returns its verdict."""
+        if result.verdict is State.PASSED and not all(
+            re.fullmatch(check.allowed_skips, it) for it in self.skips(check)
+        ):
+            result = replace(result, verdict=State.SKIPPED)
         if result.sources != self.fingerprint():
             # The attempt has seen two versions of the sources, so it counts for neither.
             result = replace(result, sources="changed")
         if check.builds_binary:
             result = replace(result, digest=self._digest(check))
         self._write(check, result)
+        return result.verdict
 
     def _digest(self, check: Check) -> str:
         return subjects.digest(self.binary) if check.uses_binary else NONE

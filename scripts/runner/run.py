@@ -70,7 +70,7 @@ class Run:
             if any(self.states[name] is not State.PASSED for name in check.needs):
                 continue
             state = self.results.state(check)
-            if state in (State.PASSED, State.FAILED):
+            if not check.is_repeated and (state is State.PASSED or state.is_failure):
                 self.states[check.name] = state
                 self.resumed.append(check)
             else:
@@ -78,7 +78,7 @@ class Run:
                 ahead.append(check)
 
     def _must_stop(self) -> bool:
-        has_failed = any(check.is_required and self.states[check.name] is State.FAILED for check in self.checks)
+        has_failed = any(check.is_required and self.states[check.name].is_failure for check in self.checks)
         return has_failed or self._signal != 0
 
     def _poll(self, attempt: Attempt) -> None:
@@ -86,8 +86,7 @@ class Run:
             if self._signal:
                 # A program may answer the signal with any exit code.
                 result = replace(result, verdict=State.INTERRUPTED)
-            self.results.finish(attempt.check, result)
-            self.states[attempt.check.name] = result.verdict
+            self.states[attempt.check.name] = self.results.finish(attempt.check, result)
 
     def _show_output(self) -> None:
         while self._unshown:

@@ -34,6 +34,11 @@ def describe_commit() -> str:
     return read_output("git", "describe", "--always", "--dirty", "--abbrev=10", "--exclude=*")
 
 
+def derive_seed(bits: int) -> int:
+    """The first bits of the commit, so that each commit searches other seeds, and a repetition the same ones."""
+    return int(subprocess.check_output(["git", "rev-parse", "HEAD"])[: bits // 4], 16)
+
+
 def describe_machine() -> str:
     facts = Path("/proc/cpuinfo").read_text()
     model = re.search(r"^model name\s*: (.*)", facts, re.MULTILINE)

@@ -1,10 +1,11 @@
 """Every check of the project, by tier. check.py explains the columns, and commands.sh has the functions."""
 
 import re
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from lib.figures import catalog
 from runner.check import Check
 
 ROOT = Path(__file__).parents[2]
@@ -146,148 +147,248 @@ STEPS = [
 # scripts/soak.
 
 
-def cluster_tests(name: str, module: str, sizes: str = "") -> Check:
-    """The tests of a module of crates/cli/tests/it, one at a time."""
-    return Check(name, f"{sizes} soak_tests 'package(conclave-cli) and test(/^{module}::/)' --no-capture".strip())
+@dataclass(frozen=True)
+class Search:
+    name: str
+    package: str
+    # A pattern for the names of the tests.
+    tests: str
+    # The time in a release.
+    seconds: int
+    # A search without a track uses all cores.
+    track: str = ""
+
+    def to_check(self, seconds: int | str) -> Check:
+        command = f"search $seed {seconds} 'package(conclave-{self.package}) and test(/{self.tests}/)'"
+        return Check(self.name, command, uses_binary=False, track=self.track)
 
 
-def crate_tests(name: str, crate: str, tests: str, sizes: str) -> Check:
-    return Check(name, f"{sizes} soak_tests 'package(conclave-{crate}) and test({tests})'", uses_binary=False)
+SEARCHES = [
+    Search("replicas", "replica", "^search::", 300),
+    Search("model", "kms", "::histories_keep_the_invariants", 360),
+    Search("journal-histories", "kms", "^journal::histories::no_history_loses", 120, "main"),
+    Search("isolation", "kms", "^isolation::histories::no_request_of_one_account", 120, "side"),
+    Search("rights", "analysis", "real_requests", 120, "main"),
+    Search("lone-person", "kms", "^lone_person::.*(one_person_gets|account_gain_nothing)", 120, "side"),
+]
+# The time of all searches, with the tracks side by side.
+SEARCH_SECONDS = sum(search.seconds for search in SEARCHES if search.track != "side")
+FAULTS = " ".join(read_variants("jepsen/src/fault/mod.rs", "Fault"))
 
+
+@dataclass(frozen=True)
+class Module:
+    """Tests with a long form. A release keeps the sizes, which cross limits of the code, and drops the repetitions."""
+
+    name: str
+    path: str
+    sizes: str = ""
+    repetitions: str = ""
+    # Whether the tests assert a promised time, if CONCLAVE_SOAK is set.
+    is_timed: bool = False
+    package: str = "cli"
+
+    @property
+    def filterset(self) -> str:
+        return f"(package(conclave-{self.package}) and test(/^{self.path}::/))"
+
+    def to_check(self) -> Check:
+        command = f"{self.sizes} {self.repetitions} soak_tests '{self.filterset}' --no-capture"
+        return Check(self.name, " ".join(command.split()))
+
+
+AWS = Module("aws", "commands::aws_clients")
+SIEM = Module("siem", "operations::audit::shipping", "CONCLAVE_SIEM_OFFLINE_SECS=600")
+MODULES = [
+    Module("rolling", "membership::rolling", repetitions="CONCLAVE_ROUNDS=5", is_timed=True),
+    Module("hsm", "seals::hsm", is_timed=True),
+    Module("drain", "membership::drain", is_timed=True),
+    Module("fairness", "tls::fairness", is_timed=True),
+    Module("drills", "operations::drill", repetitions="CONCLAVE_DRILLS=20", is_timed=True),
+    Module("disk", "faults::bad_disk", "CONCLAVE_FAILING_CALLS=8 CONCLAVE_HANG_SECS=20"),
+    Module("clocks", "faults::clocks", "CONCLAVE_CLOCK_SECS=30 CONCLAVE_PAUSE_SECS=30"),
+    Module("rotation", "keys::domain_key_rotation", "CONCLAVE_ROTATION_KEYS=20000", "CONCLAVE_ROTATIONS=2"),
+    Module("catchup", "faults::catch_up", "CONCLAVE_MISSED_ENTRIES=10000"),
+    Module("restore", "operations::restore", "CONCLAVE_BACKUP_KEYS=100000", "CONCLAVE_BACKUPS=3"),
+    Module(
+        "journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_EVERY_WRITE=1", "CONCLAVE_JOURNAL_KILLS=20"
+    ),
+    Module("stored-keys", "stored_keys::listing", "CONCLAVE_STORED_KEYS=100000", package="kms"),
+    Module("rot", "faults::rotten_disk", repetitions="CONCLAVE_DAMAGES=12 CONCLAVE_ENTRY_BITS=1600"),
+    Module("dealing", "faults::dealing_crashes", repetitions="CONCLAVE_DEALING_CRASHES=100"),
+    Module("disable", "keys::disable", repetitions="CONCLAVE_DISABLE_ROUNDS=1000"),
+    Module("revocation", "access::revocation", repetitions="CONCLAVE_REVOCATION_ROUNDS=1000"),
+    Module("certificates", "certificates::server::revocation", repetitions="CONCLAVE_CERTIFICATE_ROUNDS=200"),
+    Module("growing", "membership::growing", repetitions="CONCLAVE_GROWTH_ROUNDS=100"),
+]
+RENEWAL = "ignored_tests certificates::nodes::unattended"
+YEAR = "scripts/year/run --seed $seed"
 
 SOAK_TOOLS = setup("tools", "install_tools")
 SOAK_BUILD = setup(
     "build", "cargo build --release --locked -p conclave-cli -p conclave-jepsen --features conclave-cli/jemalloc"
 )
 SOAK = [
+    *(search.to_check(f"${{CONCLAVE_SEARCH_SECS:-{search.seconds}}}") for search in SEARCHES),
     Check("cells", "jepsen run --tier soak --rounds 18; jepsen report"),
-    Check("power", "jepsen run --fault power-loss --nodes 3 --seal operator --rounds 100"),
-    *(
-        Check(f"simulation-{n}", f"jepsen simulate --seed {1000 * n - 999} --count 1000", uses_binary=False)
-        for n in range(1, 11)
-    ),
     *(Check(name, f"jepsen measure {name}") for name in ("distance", "partitions", "failover", "churn")),
     Check("regions", "jepsen regions"),
     Check("links", "jepsen links"),
-    Check(
-        "model",
-        'CONCLAVE_HISTORIES="${CONCLAVE_HISTORIES:-100000}"'
-        " cargo test --release --locked -p conclave-kms --lib model_test -- --nocapture",
-        uses_binary=False,
-    ),
-    *(Check(f"year-{seed}", f"scripts/year/run --seed {seed}") for seed in range(1, 6)),
-    cluster_tests("rolling", "membership::rolling", "CONCLAVE_ROUNDS=5"),
+    Check("year", YEAR),
     Check("upgrade", "upgrade"),
-    cluster_tests("hsm", "seals::hsm"),
-    cluster_tests("drain", "membership::drain"),
-    cluster_tests("disk", "faults::bad_disk", "CONCLAVE_FAILING_CALLS=8 CONCLAVE_HANG_SECS=20"),
-    cluster_tests("clocks", "faults::clocks", "CONCLAVE_CLOCK_SECS=30 CONCLAVE_PAUSE_SECS=30"),
-    cluster_tests("rotation", "keys::domain_key_rotation", "CONCLAVE_ROTATION_KEYS=20000 CONCLAVE_ROTATIONS=2"),
-    cluster_tests("rot", "faults::rotten_disk", "CONCLAVE_DAMAGES=12 CONCLAVE_ENTRY_BITS=1600"),
-    cluster_tests("dealing", "faults::dealing_crashes", "CONCLAVE_DEALING_CRASHES=100"),
-    cluster_tests("disable", "keys::disable", "CONCLAVE_DISABLE_ROUNDS=1000"),
-    cluster_tests("revocation", "access::revocation", "CONCLAVE_REVOCATION_ROUNDS=1000"),
-    cluster_tests("certificates", "certificates::server::revocation", "CONCLAVE_CERTIFICATE_ROUNDS=200"),
-    Check("renewal", "ignored_tests certificates::nodes::unattended"),
-    cluster_tests("catchup", "faults::catch_up", "CONCLAVE_MISSED_ENTRIES=10000"),
-    cluster_tests("restore", "operations::restore", "CONCLAVE_BACKUP_KEYS=100000 CONCLAVE_BACKUPS=3"),
-    cluster_tests(
-        "journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_KILLS=20 CONCLAVE_JOURNAL_EVERY_WRITE=1"
-    ),
-    Check(
-        "stored-keys",
-        'CONCLAVE_STORED_KEYS="${CONCLAVE_STORED_KEYS:-100000}"'
-        " soak_tests 'package(conclave-kms) and test(/^stored_keys::listing::/)' --no-capture",
-        uses_binary=False,
-    ),
-    crate_tests("rights", "analysis", "real_requests", "ACCESS_SETUPS=1000"),
-    *(
-        crate_tests(
-            f"lone-person-{n + 1}", "kms", "one_person_gets", f"CONCLAVE_SEED={10_000 * n} CONCLAVE_SEQUENCES=10000"
-        )
-        for n in range(10)
-    ),
-    crate_tests("isolation", "kms", "isolation::histories::", "CONCLAVE_HISTORIES=5000"),
-    cluster_tests("aws", "commands::aws_clients"),
-    cluster_tests("fairness", "tls::fairness"),
-    cluster_tests("siem", "operations::audit::shipping", "CONCLAVE_SIEM_OFFLINE_SECS=600"),
-    cluster_tests("drills", "operations::drill", "CONCLAVE_DRILLS=20"),
-    cluster_tests("growing", "membership::growing", "CONCLAVE_GROWTH_ROUNDS=100"),
+    Check("renewal", RENEWAL),
+    *(module.to_check() for module in [*MODULES, AWS, SIEM]),
     # Without CONCLAVE_BIN, the guides build in a fresh clone, as they say.
     Check("newcomer", 'next="$(next_version)"; env -u CONCLAVE_BIN CONCLAVE_NEXT_BIN="$next" scripts/docs/newcomer'),
 ]
-# The parts that take further names, and those names.
-SOAK_PIECES = {
-    "regions": read_variants("jepsen/src/regions/mod.rs", "Scenario"),
-    "upgrade": [*sorted(folder.name for folder in ROOT.glob("crates/cli/tests/releases/*")), "next"],
-}
 
 
-def list_soak_pieces() -> Iterator[str]:
-    """The arguments of scripts/soak that run everything in the smallest pieces."""
-    for check in SOAK:
-        yield from (f"{check.name} {piece}".strip() for piece in SOAK_PIECES.get(check.name, [""]))
+def plan_soak(seconds: int) -> list[Check]:
+    """Gives two fifths of the time to the searches, two to the fault harness, and one to the fuzzer."""
+    fifth = max(seconds // 5, 1)
+    return [
+        *(search.to_check(2 * fifth * search.seconds // SEARCH_SECONDS) for search in SEARCHES),
+        Check("faults", f"fault_runs $seed {2 * fifth} {FAULTS}"),
+        Check("fuzz", f"scripts/fuzz {fifth}", uses_binary=False),
+    ]
 
 
 # scripts/release.
 
 
-def shards(check: Check, count: int) -> Iterator[Check]:
-    for n in range(1, count + 1):
-        yield replace(check, name=f"{check.name}/{n}", command=f"CONCLAVE_SHARD={n}/{count} {check.command}")
+def step(name: str, track: str = "") -> Check:
+    """A step of the long tier."""
+    return replace(next(check for check in STEPS if check.name == name), track=track)
 
 
-def list_test_parts() -> Iterator[Check]:
-    counts = {"tests": 3, "long-tests": 6, "guides": 6, "integrations": 6}
-    for step in STEPS:
-        part = replace(step, name=f"test/{step.name}", command=f"scripts/test --step {step.name}")
-        # The step `sources` checks the figures, so it comes after them.
-        if step.name != "sources":
-            yield from shards(part, counts[step.name]) if step.name in counts else [part]
+def stage(name: str, checks: Iterable[Check], needs: Sequence[Check] = ()) -> list[Check]:
+    """Parts of the release. They may skip only the commands that a guide itself marks as not to be run."""
+    names = tuple(check.name for check in needs)
+    return [replace(check, name=f"{name}/{check.name}", needs=names, allowed_skips="NOT RUN: .*") for check in checks]
 
 
-def list_soak_parts() -> Iterator[Check]:
-    checks = {check.name: check for check in SOAK}
-    for piece in list_soak_pieces():
-        part = replace(
-            checks[piece.split()[0]], name=f"soak/{piece.replace(' ', '/')}", command=f"scripts/soak {piece}"
-        )
-        # The part `cells` takes hours. It comes late, so that the others find their faults early.
-        if piece != "cells":
-            yield from shards(part, 6) if piece == "newcomer" else [part]
+def match_any(modules: Iterable[Module]) -> str:
+    return " or ".join(module.filterset for module in modules)
 
 
-BUILDS = [
-    setup("build/profile", "record_profile"),
-    Check("build/packages", "build_packages", needs=("build/profile",), builds_binary=True, is_required=True),
-    setup("build/next-version", "build_next_version"),
+def run_in_turn(modules: Sequence[Module]) -> str:
+    """Runs the tests one at a time, with their large sizes and their time limits."""
+    variables = " ".join(["CONCLAVE_SOAK=1", *(module.sizes for module in modules if module.sizes)])
+    return f"{variables} test_threads=1 run_tests soak --filterset '{match_any(modules)}'"
+
+
+LARGE = [module for module in MODULES if module.sizes]
+TIMED = [module for module in MODULES if module.is_timed]
+OTHER_TESTS = f"not (test(/^neighbours::table::/) or {match_any([*LARGE, *TIMED, AWS, SIEM])})"
+# The first commit in the table of versions.
+PREVIOUS_RELEASE = re.findall(r"^\| [\d.]+ \| `(\w+)` ", (ROOT / "docs/compatibility.md").read_text(), re.MULTILINE)[0]
+
+TEST_BUILDS = stage(
+    "build",
+    [
+        replace(setup("tools", "require_commit; install_tools"), is_repeated=True),
+        setup("tests", "build_with_rust_and_gcc"),
+        setup("searches", "optimized_nextest --no-run"),
+        setup("drivers", "build_drivers"),
+        setup("next-version", "build_next_version"),
+        setup("previous-release", f"scripts/compatibility/build-release --unoptimized {PREVIOUS_RELEASE}"),
+    ],
+)
+PROFILE = stage("build", [setup("profile", "record_profile")])
+PACKAGES = stage("build", [Check("packages", "build_packages", builds_binary=True, is_required=True)], PROFILE)
+BUILDS = TEST_BUILDS + PACKAGES
+
+RELEASE = [
+    *TEST_BUILDS,
+    # A find would void the binary, so it ends the run before the packages are built.
+    *stage(
+        "search",
+        [replace(search.to_check(search.seconds), is_required=True) for search in SEARCHES],
+        [check for check in TEST_BUILDS if check.name in ("build/tools", "build/searches")],
+    ),
+    *PROFILE,
+    *PACKAGES,
+    *stage(
+        "test",
+        [
+            Check("sources", f"{step('book').command}; {SOURCES}", uses_binary=False),
+            Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False),
+            step("dependencies"),
+            Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests default --filterset '{OTHER_TESTS}'"),
+            step("neighbours"),
+            Check("sizes", run_in_turn(LARGE)),
+            Check("aws", run_in_turn([AWS])),
+        ],
+        BUILDS,
+    ),
+    *stage(
+        "faults",
+        [
+            Check("runs", f"fault_runs $seed 0 {FAULTS}", track="main"),
+            Check("year", YEAR, track="side"),
+            Check("renewal", RENEWAL, track="third"),
+            Check("siem", f"{SIEM.sizes} run_tests soak --filterset '{SIEM.filterset}'", track="third"),
+            # The harness runs these side by side, and their heavy load has time limits.
+            Check("regions", "jepsen regions outage promotion lossless fencing disaster"),
+        ],
+        BUILDS,
+    ),
+    *stage(
+        "surroundings",
+        [
+            step("guides", "main"),
+            step("integrations", "side"),
+            *(step(name, "third") for name in ("pods", "systemd", "haproxy", "releases", "s3")),
+            Check(
+                "packages",
+                every('scripts/packaging/tests/payloads "$CONCLAVE_PACKAGES"', "scripts/packaging/helm/test --short"),
+                track="third",
+            ),
+            # These have unoptimized nodes, which miss their time limits beside other load.
+            Check("upgrade", f"upgrade_from {PREVIOUS_RELEASE}"),
+            Check("next-upgrade", f"upgrade next; {step('upgrade').command}"),
+        ],
+        BUILDS,
+    ),
+    *stage(
+        "limits",
+        [
+            Check("failover", "jepsen measure failover --kills 50"),
+            Check("partitions", "jepsen measure partitions"),
+            Check("tests", run_in_turn(TIMED)),
+        ],
+        BUILDS,
+    ),
 ]
-MEASUREMENTS = [
-    Check("measure/compare", "compare_with_peers --rounds 5 --seconds 4"),
-    Check("measure/cost", 'scripts/benchmarks/cost "$CONCLAVE_BIN" --rounds 3 --seconds 5'),
+
+# scripts/release --figures. The documents quote the commands.
+BENCHMARKS = {
+    "measure/compare": "compare_with_peers --rounds 5 --seconds 4",
+    "measure/cost": 'scripts/benchmarks/cost "$CONCLAVE_BIN" --rounds 3 --seconds 5',
+    "measure/batches": 'scripts/benchmarks/cost "$CONCLAVE_BIN" --rounds 3 --seconds 5 --clients 1,4 -- --batch 1000',
+    "measure/nodes": "scripts/growth nodes",
+    "measure/keys": "scripts/growth keys",
+}
+
+
+def measure(part: str) -> Check:
+    """Unless BENCHMARKS has the command, `measure/NAME` runs a benchmark, and `soak/NAME` a part of scripts/soak."""
+    kind, *names = part.split("/")
+    usual = f"scripts/soak {' '.join(names)}" if kind == "soak" else f"scripts/benchmarks/{names[0]}"
+    return Check(part, BENCHMARKS.get(part, usual), needs=("build/packages",))
+
+
+FIGURES = [
+    *PROFILE,
+    *PACKAGES,
+    *map(measure, catalog.PARTS),
     Check(
-        "measure/batches",
-        'scripts/benchmarks/cost "$CONCLAVE_BIN" --rounds 3 --seconds 5 --clients 1,4 -- --batch 1000',
+        "figures",
+        'scripts/docs/figures write "$candidate/results" "$CONCLAVE_BIN"',
+        needs=("build/packages",),
+        is_repeated=True,
     ),
-    Check("measure/operations", "scripts/benchmarks/operations"),
-    Check("measure/nodes", "scripts/growth nodes"),
-    Check("measure/keys", "scripts/growth keys"),
-    *(
-        Check(f"measure/{name}", f"scripts/benchmarks/{name}")
-        for name in ("xks", "kmip", "pkcs11", "key-journal", "accounts", "audit-history", "audit-search", "console")
+    Check(
+        "repack", 'repack; scripts/packaging/tests/payloads "$CONCLAVE_PACKAGES"', needs=("figures",), is_repeated=True
     ),
 ]
-PLANTED_BUGS = re.findall(r"^hunt (\w+) ", (ROOT / "scripts/planted-bugs").read_text(), re.MULTILINE)
-PROOFS = [
-    *list_test_parts(),
-    *list_soak_parts(),
-    *MEASUREMENTS,
-    *(Check(f"planted/{bug}", f"scripts/planted-bugs {bug}", uses_binary=False) for bug in PLANTED_BUGS),
-    *shards(Check("fuzz", "scripts/fuzz 3600", uses_binary=False), 6),
-    Check("soak/cells", "scripts/soak cells"),
-    Check("figures", 'scripts/docs/figures write "$candidate/results" "$CONCLAVE_BIN"'),
-    Check("test/sources", "scripts/test --step sources", uses_binary=False),
-    Check("final/repack", "repack"),
-    Check("final/payloads", 'scripts/packaging/tests/payloads "$CONCLAVE_PACKAGES"'),
-]
-RELEASE = [*BUILDS, *(replace(part, needs=("build/packages", "build/next-version")) for part in PROOFS)]

@@ -6,10 +6,15 @@ import shutil
 import subprocess
 import tempfile
 import unittest
+from collections.abc import Iterable
 from pathlib import Path
 
+from runner.check import Check
+
 SCRIPTS = Path(__file__).parents[2]
-COPIED = ["test", "soak", "release", "planted-bugs", "runner", "lib"]
+COPIED = ["test", "soak", "release", "runner", "lib"]
+# Each stand-in notes its call, and fails if the call contains the text in FAIL.
+STAND_IN = 'echo "${0##*/} $*" >>"$WORK/ran"; [[ "${0##*/} $*" != *"${FAIL:-nothing at all}"* ]] || exit 1'
 # A check can wait for a file. Only a stuck test reaches the limit of two minutes.
 HELPERS = """
 note() { printf '%s ' "$1" >>"$WORK/ran"; }
@@ -26,6 +31,7 @@ class CloneTest(unittest.TestCase):
             copy = shutil.copytree if (SCRIPTS / name).is_dir() else shutil.copy
             copy(SCRIPTS / name, self.root / "scripts" / name)
         shutil.copytree(SCRIPTS.parent / "jepsen/src", self.root / "jepsen/src")
+        self.append("docs/compatibility.md", (SCRIPTS.parent / "docs/compatibility.md").read_text())
         self.append("scripts/runner/commands.sh", HELPERS)
         self.append(".gitignore", "/target\n")
         self.append("crates/program.rs", "one\n")
@@ -45,6 +51,13 @@ class CloneTest(unittest.TestCase):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"#!/usr/bin/env bash\n{HELPERS}{text}\n")
         path.chmod(0o755)
+
+    def stand_in_for(self, checks: Iterable[Check]) -> None:
+        """Replaces the scripts that the rows call. The copy must neither install anything nor run these tests again."""
+        for program in re.findall(r"(?<!-directory )\bscripts/([\w/-]+)", " ".join(check.command for check in checks)):
+            self.assertTrue(os.access(SCRIPTS / program, os.X_OK), program)
+            self.write_program(self.root / "scripts" / program, STAND_IN)
+        self.append("scripts/runner/commands.sh", "install_tools() { :; }\npython3() { :; }\n")
 
     def set_rows(self, **tiers: str) -> None:
         """Replaces tiers of the table. `row(NAME)` notes its name, and then runs the variable NAME as a command."""

@@ -3,7 +3,6 @@
 import hashlib
 import unittest
 
-from lib.figures import catalog
 from runner import table
 from runner.tests.clone import CloneTest
 
@@ -20,7 +19,8 @@ class Release(CloneTest):
                 row('x/a', needs=('build',)),
                 row('x/b', needs=('build',)),
                 row('xc', uses_binary=False),
-            """
+            """,
+            FIGURES="",
         )
         self.env["BUILD"] = f"mkdir -p $(dirname {BINARY}); echo ${{VERSION:-1}} >{BINARY}"
 
@@ -77,12 +77,29 @@ class Release(CloneTest):
 
 class Table(unittest.TestCase):
     def test_names_are_unique_and_prerequisites_come_first(self) -> None:
-        for tier in (table.TEST_SETUP + table.SHORT, table.TEST_SETUP + table.STEPS, table.SOAK, table.RELEASE):
+        for tier in (
+            table.TEST_SETUP + table.SHORT,
+            table.TEST_SETUP + table.STEPS,
+            table.SOAK,
+            table.RELEASE,
+            table.FIGURES,
+        ):
             earlier: set[str] = set()
             for check in tier:
                 self.assertNotIn(check.name, earlier)
                 self.assertLessEqual(set(check.needs), earlier, check.name)
                 earlier.add(check.name)
 
-    def test_every_figure_has_a_part(self) -> None:
-        self.assertLessEqual(set(catalog.PARTS), {check.name for check in table.RELEASE})
+    def test_the_release_has_at_most_40_parts_and_searches_before_it_builds_the_packages(self) -> None:
+        names = [check.name for check in table.RELEASE]
+        self.assertLessEqual(len(names), 40)
+        for search in table.SEARCHES:
+            self.assertLess(names.index(f"search/{search.name}"), names.index("build/profile"))
+
+    def test_the_previous_release_is_in_the_gate(self) -> None:
+        self.assertTrue((table.ROOT / "crates/cli/tests/releases" / table.PREVIOUS_RELEASE).is_dir())
+
+    def test_every_module_with_a_long_form_exists(self) -> None:
+        for module in [*table.MODULES, table.AWS, table.SIEM]:
+            path = table.ROOT / "crates" / module.package / "tests/it" / module.path.replace("::", "/")
+            self.assertTrue(path.is_dir() or path.with_suffix(".rs").is_file(), path)

@@ -3,11 +3,9 @@
 import re
 
 from runner import table
-from runner.tests.clone import SCRIPTS, CloneTest
+from runner.tests.clone import STAND_IN, CloneTest
 
 SUMMARY = "Summary [ 1.0s] 2 tests run: 2 passed"
-# Each stand-in notes its call, and fails if the call contains the text in FAIL.
-STAND_IN = 'echo "${0##*/} $*" >>"$WORK/ran"; [[ "${0##*/} $*" != *"${FAIL:-nothing}"* ]] || exit 1'
 CARGO = f"""
 if [[ "$*" == *checks* ]]; then
   [ "$RUSTC_WORKSPACE_WRAPPER $CLIPPY_ARGS" = "$PWD/scripts/lib/checks-rustc -Dwarnings" ] || exit 1
@@ -25,13 +23,9 @@ fi
 class ShortTier(CloneTest):
     def setUp(self) -> None:
         super().setUp()
-        for program in re.findall(r"(?:^|; )scripts/([\w/-]+)", "; ".join(check.command for check in table.SHORT)):
-            self.assertTrue((SCRIPTS / program).is_file(), program)
-            self.write_program(self.root / "scripts" / program, STAND_IN)
+        self.stand_in_for(table.SHORT)
         self.write_program(self.root / "target/checks/jepsen", STAND_IN)
         self.write_program(self.work / "bin/cargo", CARGO)
-        # The copy must neither install anything nor run these tests again.
-        self.append("scripts/runner/commands.sh", "install_tools() { :; }\npython3() { :; }\n")
 
     def test_all_rows_run_and_nextest_has_its_closing_line(self) -> None:
         passed = [f"passed {check.name}\n" for check in table.SHORT]
