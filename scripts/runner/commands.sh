@@ -51,12 +51,16 @@ build_with_rust_and_gcc() {
   fi
 }
 
-# [test_threads=COUNT] run_tests PROFILE [NAME...]
+# [test_threads=COUNT] run_tests TIER [ARGUMENT...]: TIER is short, long or both. `soak` is both, with more time.
 run_tests() {
-  local report="target/nextest/$1/junit.xml" status=0
+  local -A ignored=([short]=default [long]=only [both]=all [soak]=all)
+  local profile=default status=0
+  [ "$1" != soak ] || profile=soak
+  local report="target/nextest/$profile/junit.xml"
   rm -f "$report"
   # Half of a cluster test's time is waiting, so there are two threads for each core, and one for the group `waiting`.
-  nextest --profile "$1" --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" ${CONCLAVE_SHARD:+--partition "hash:$CONCLAVE_SHARD"} "${@:2}" 2>&1 | tee "${check_folder:?}/tests" || status=$?
+  nextest --profile "$profile" --run-ignored "${ignored[$1]}" \
+    --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" ${CONCLAVE_SHARD:+--partition "hash:$CONCLAVE_SHARD"} "${@:2}" 2>&1 | tee "${check_folder:?}/tests" || status=$?
   printf '\nThe ten slowest tests, in seconds:\n'
   sed -nE 's/^ +[A-Z-]+ \[ *([0-9.]+)s\] (\([^)]*\) )?/\1  /p' "$check_folder/tests" | sort -u | sort -rn | awk 'NR <= 10'
   # nextest hides the output of a test that passes, even if the test has skipped a part.
@@ -129,12 +133,13 @@ search() {
 
 # soak_tests FILTERSET [ARGUMENT...]: runs tests of the test build, whose nodes and commands are the binary under test.
 soak_tests() {
-  resumed_nextest "$(soak_folder)/${check_folder##*/}.unfinished" "$1" --profile soak "${@:2}"
+  resumed_nextest "$(soak_folder)/${check_folder##*/}.unfinished" "$1" --profile soak --run-ignored all "${@:2}"
 }
 
 # ignored_tests MODULE: runs the tests of a module of crates/cli/tests/it that need a second build or a long time.
 ignored_tests() {
-  nextest --profile soak --no-capture --run-ignored only --filterset "package(conclave-cli) and test(/^$1::/)"
+  nextest --profile soak --no-capture --run-ignored only --ignore-default-filter \
+    --filterset "package(conclave-cli) and test(/^$1::/) and not default()"
 }
 
 # upgrade [NAME...]: rolling upgrades and downgrades, from releases to this build, and from this build to `next`.

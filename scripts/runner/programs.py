@@ -45,7 +45,7 @@ def test(arguments: list[str]) -> int:
         case ["--step", *names] if names:
             return run_steps(names, binary)
     refuse_options(arguments)
-    return run_once([*table.TEST_SETUP, Check("tests", f"run_tests default {shlex.join(arguments)}")], binary)
+    return run_once([*table.TEST_SETUP, Check("tests", f"run_tests both {shlex.join(arguments)}")], binary)
 
 
 def run_steps(names: Sequence[str], binary: Path) -> int:

@@ -82,13 +82,12 @@ STEPS = [
     ),
     Check(
         "long-tests",
-        "CONCLAVE_DUE_KEYS=20 run_tests short --ignore-default-filter"
-        " --filterset 'not default() and not test(/^neighbours::table::/)'",
-        "the further tests that .config/nextest.toml lists",
+        "CONCLAVE_DUE_KEYS=20 run_tests long --filterset 'not test(/^neighbours::table::/)'",
+        "the tests with the mark `long`",
     ),
     Check(
         "neighbours",
-        'test_threads="$((3 * $(nproc)))" run_tests default neighbours::table::',
+        'test_threads="$((3 * $(nproc)))" run_tests both neighbours::table::',
         "each neighbour of a node against each way to fail",
         needs_root=True,
     ),
@@ -314,7 +313,7 @@ RELEASE = [
             Check("sources", f"{step('book').command}; {SOURCES}", uses_binary=False),
             Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False),
             step("dependencies"),
-            Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests default --filterset '{OTHER_TESTS}'"),
+            Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests both --filterset '{OTHER_TESTS}'"),
             step("neighbours"),
             Check("sizes", run_in_turn(LARGE)),
             Check("aws", run_in_turn([AWS])),

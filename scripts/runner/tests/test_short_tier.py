@@ -12,8 +12,8 @@ if [[ "$*" == *checks* ]]; then
 fi
 if [ "$1" = build ] && [ -n "${{USES_MAKE:-}}" ]; then make; fi
 if [ "$1 $2" = "nextest run" ]; then
-  mkdir -p target/nextest/short
-  echo '<system-err>!! A test skips a part' >target/nextest/short/junit.xml
+  mkdir -p target/nextest/default
+  echo '<system-err>!! A test skips a part' >target/nextest/default/junit.xml
   echo '{SUMMARY}' >&2
 fi
 {STAND_IN}

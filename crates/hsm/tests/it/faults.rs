@@ -187,6 +187,7 @@ fn a_token_without_the_mechanism_is_refused() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_slow_hsm_is_waited_for() {
     isolated("faults::a_slow_hsm_is_waited_for", |sandbox| {
         let hsm = RunningHsm::start(sandbox.faulty("n1"), Timing::default());

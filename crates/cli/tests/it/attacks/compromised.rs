@@ -88,6 +88,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
 
 /// Operators unsealed the stolen node after the theft, so the thief has their shares.
 #[test]
+#[ignore = "long: a further attack"]
 fn operator_shares_that_a_stolen_node_got_open_nothing_later() {
     let mut cluster = Cluster::start(4);
     let captured = [1, 2, 3].map(|number| cluster.share_file(number));
@@ -103,6 +104,7 @@ fn operator_shares_that_a_stolen_node_got_open_nothing_later() {
 /// The attacker uses an epoch higher than any future dealing. If the node kept the share, the
 /// attacker could pass as an open node even after the removal.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_node_keeps_no_share_of_a_dealing_that_has_not_begun() {
     let cluster = Cluster::start(3);
     let memory = memory_of(&cluster, "n3");
@@ -116,6 +118,7 @@ fn a_node_keeps_no_share_of_a_dealing_that_has_not_begun() {
 /// The attacker reserves the epoch before dealing. The share is deleted when the reservation is
 /// undone, and at the next dealing.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_share_that_a_stolen_member_dealt_does_not_stay() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -148,6 +151,7 @@ fn a_share_that_a_stolen_member_dealt_does_not_stay() {
 /// The attacker makes n1 delete the share of the attacker's root key, while the records still list
 /// the root key as valid.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     let mut cluster = Cluster::start(4);
     let (memory, planted) = (memory_of(&cluster, "n4"), EpochNumber(1_000_000));
@@ -211,6 +215,7 @@ fn sessions(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
 /// The attacker proposes empty txns with the next sequence numbers of n2. If n2 trusted the stored
 /// outcomes, n2 would acknowledge changes that never happen.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_stolen_member_does_not_answer_later_requests() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -230,6 +235,7 @@ fn a_stolen_member_does_not_answer_later_requests() {
 /// The attacker poses as n3, which stays a member. The requests reach n1 before the removal and
 /// wait for the epoch of a dealing after the removal.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_request_from_before_a_removal_does_not_count_after_it() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -261,6 +267,7 @@ fn a_request_from_before_a_removal_does_not_count_after_it() {
 /// Dealing a new root key needs the operator key record. The nodes' share files hold a copy of the
 /// record.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_damaged_record_of_the_operators_key_does_not_stop_a_removal() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -318,6 +325,7 @@ fn forge_share_for(
 /// The forged share decrypts until the operator shares are replaced, and names the attacker's disk
 /// key. The node must also check the disk against the real share.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_forged_share_does_not_authenticate_a_forged_log() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -370,6 +378,7 @@ fn false_operators(
 /// the attacker's disk key. Then the real operators try to open the node by recovery, which needs
 /// no node share.
 #[test]
+#[ignore = "long: a further attack"]
 fn operators_of_the_attacker_do_not_authenticate_a_forged_log() {
     let mut cluster = Cluster::start(3);
     let memory = memory_of(&cluster, "n3");
@@ -395,6 +404,7 @@ fn operators_of_the_attacker_do_not_authenticate_a_forged_log() {
 }
 
 #[test]
+#[ignore = "long: a further attack"]
 fn new_operator_shares_open_no_share_that_a_removed_node_forged() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");

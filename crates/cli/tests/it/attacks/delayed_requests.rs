@@ -106,6 +106,7 @@ fn a_request_that_was_held_back_undoes_nothing() {
 
 /// Headers and body travel in separate TLS records, so the attacker can deliver the headers in time.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_body_that_was_held_back_undoes_nothing() {
     let cluster = Cluster::start(1);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
@@ -137,6 +138,7 @@ fn a_body_that_was_held_back_undoes_nothing() {
 /// The attacker holds the first attempt until the client has succeeded elsewhere and the operator has given the next
 /// command. For the node, the late attempt is a second request with the same id.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_late_attempt_of_an_operators_command_undoes_no_later_command() {
     let mut cluster = Cluster::start(3);
     let attempt = |cluster: &Cluster, at: &str, verb: &str| {
@@ -165,6 +167,7 @@ fn a_late_attempt_of_an_operators_command_undoes_no_later_command() {
 
 /// A node that is cut off cannot know whether the name came back, so its records must not confirm a retried removal.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_node_that_is_cut_off_confirms_no_retried_removal() {
     let cluster = Cluster::start(3);
     run(cluster.cli().args(["node", "remove", "n3"]));
@@ -182,6 +185,7 @@ fn a_node_that_is_cut_off_confirms_no_retried_removal() {
 
 /// The new machine has the name and the address of a lost member. The attacker forces a retry.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_retried_addition_takes_no_old_member_for_the_new_machine() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n3");
@@ -195,6 +199,7 @@ fn a_retried_addition_takes_no_old_member_for_the_new_machine() {
 
 /// The attacker cuts the operator's connection while the audit entry waits for the quorum.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_seal_goes_on_after_its_caller_is_cut_off() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader();
@@ -215,6 +220,7 @@ fn a_seal_goes_on_after_its_caller_is_cut_off() {
 /// The attacker stalls `node add`. A `node remove` that queued behind it used to run minutes later,
 /// and removed a new node of the same name.
 #[test]
+#[ignore = "long: a further attack"]
 fn no_command_stays_queued_behind_a_stalled_command() {
     let mut cluster = Cluster::start(3);
     cluster.add_spare_node("n4");
@@ -257,6 +263,7 @@ fn relay_until_admitted(node: &NodeInfo) -> SocketAddr {
 }
 
 #[test]
+#[ignore = "long: a further attack"]
 fn a_late_attempt_of_a_refused_exclusion_leaves_a_later_dealing_alone() {
     let mut cluster = Cluster::start(3);
     let mut exclude = cluster.cli_at("n1");
@@ -269,6 +276,7 @@ fn a_late_attempt_of_a_refused_exclusion_leaves_a_later_dealing_alone() {
 }
 
 #[test]
+#[ignore = "long: a further attack"]
 fn a_late_attempt_of_a_root_key_rotation_undoes_no_exclusion() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n3");
@@ -281,6 +289,7 @@ fn a_late_attempt_of_a_root_key_rotation_undoes_no_exclusion() {
 
 /// The client takes a refusal with a revision as final for all attempts.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_denial_that_is_not_remembered_has_no_revision() {
     let cluster = Cluster::start(1);
     run(cluster.cli().args(["principal", "remove", "key-user"]));

@@ -64,6 +64,7 @@ fn a_member_speaks_for_itself_and_uses_up_no_terms() {
 
 /// In the log, an entry that no node can apply would stop each node at every start.
 #[test]
+#[ignore = "long: a further attack"]
 fn an_entry_that_nobody_can_apply_does_not_get_into_a_log() {
     let cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -90,6 +91,7 @@ fn an_entry_that_nobody_can_apply_does_not_get_into_a_log() {
 /// A configuration with too many nodes is unreadable for followers, and would keep the leader from
 /// restarting.
 #[test]
+#[ignore = "long: a further attack"]
 fn learners_of_a_stolen_member_do_not_stop_the_domain() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
@@ -116,6 +118,7 @@ fn learners_of_a_stolen_member_do_not_stop_the_domain() {
 
 /// The thief begins to send a snapshot before the removal, and waits.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_call_does_not_outlive_the_removal_of_its_sender() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");

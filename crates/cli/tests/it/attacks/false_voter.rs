@@ -96,6 +96,7 @@ fn no_start_code_comes_from_a_log_or_a_false_node() {
 /// A node wipes its keys when most members refuse it as removed. False members must not trigger the
 /// wipe.
 #[test]
+#[ignore = "long: waits"]
 fn refusals_of_false_members_do_not_seal_a_node() {
     let mut cluster = Cluster::start(3);
     let stolen = ["n2", "n3"].map(|id| {

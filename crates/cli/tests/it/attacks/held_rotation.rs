@@ -73,6 +73,7 @@ impl Relay {
 }
 
 #[test]
+#[ignore = "long: a further attack"]
 fn a_held_attempt_deals_no_root_key_after_another_attempt() {
     let mut cluster = Cluster::start(1);
     cluster.add_spare_node("n2");

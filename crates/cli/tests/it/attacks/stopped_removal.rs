@@ -12,6 +12,7 @@ fn try_remove(cluster: &Cluster, name: &str) -> Result<(), String> {
 
 /// The admission of n2 broke off, so n2 may have the root key.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_retried_removal_succeeds_only_with_a_new_root_key() {
     if !softhsm::ready() {
         return;
@@ -34,6 +35,7 @@ fn a_retried_removal_succeeds_only_with_a_new_root_key() {
 
 /// Four nodes have the threshold 3, and three nodes the threshold 2. Only n1 stores a new share.
 #[test]
+#[ignore = "long: a further attack"]
 fn the_status_shows_the_lower_threshold_of_a_failed_removal() {
     if !softhsm::ready() {
         return;

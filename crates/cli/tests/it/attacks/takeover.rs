@@ -78,6 +78,7 @@ fn a_thief_changes_no_record_and_no_member_and_gets_no_share() {
 
 /// The thief starts the real program on the stolen disk, with the thief's own HSM.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_node_that_claims_an_hsm_gets_no_share() {
     if !softhsm::ready() {
         return;

@@ -67,6 +67,7 @@ fn one_stolen_node_of_three_opens_nothing_and_two_do() {
 /// A partitioned member has missed a removal. The member still releases no share to the removed
 /// node, because the release cannot be committed.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
     if !softhsm::ready() {
         return;
@@ -100,6 +101,7 @@ fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
 
 /// The removed node has its disk and HSM, and contacts every member separately after a restart.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_removed_node_gets_no_share() {
     if !softhsm::ready() {
         return;
@@ -141,6 +143,7 @@ fn a_removed_node_gets_no_share() {
 
 /// After the theft of a running node, each new share goes to a process whose start code the operator has read.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
     let mut cluster = Cluster::start(4);
     let (key, ciphertext) = key_and_ciphertext(&cluster);
@@ -180,6 +183,7 @@ fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
 
 /// The node has the root key and the records, but did not become a member.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_node_whose_addition_broke_off_can_be_removed() {
     with_each_seal(3, |cluster| {
         let dir = cluster.dir.path().join("n4");
@@ -202,6 +206,7 @@ fn a_node_whose_addition_broke_off_can_be_removed() {
 
 /// A thief has two HSMs of four, and stops a replacement between the removal and the admission.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_replacement_that_broke_off_keeps_the_share_threshold() {
     let mut cluster = Cluster::start(4);
     cluster.kill("n4");
@@ -222,6 +227,7 @@ fn a_replacement_that_broke_off_keeps_the_share_threshold() {
 /// The thief wrote a share of a false root key to the disk of a stopped node. The operators would open the share, because
 /// everybody can encrypt to their public key.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_node_with_a_forged_share_does_not_start() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n1");
@@ -288,6 +294,7 @@ fn a_node_with_a_planted_log_serves_nothing() {
 /// A starting node deletes unfinished snapshots. The thief links the snapshot directory to the Raft
 /// log.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_node_with_links_on_its_disk_does_not_start() {
     let mut cluster = Cluster::start(1);
     cluster.kill("n1");
@@ -308,6 +315,7 @@ fn a_node_with_links_on_its_disk_does_not_start() {
 /// The thief changed the file of a stopped node so that the share seems to be under the operators' seal. The node must not
 /// destroy the key in its HSM, because a backup of the disk still needs the key.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_changed_file_destroys_no_key_in_an_hsm() {
     if !softhsm::ready() {
         return;
@@ -333,6 +341,7 @@ fn a_changed_file_destroys_no_key_in_an_hsm() {
 /// The thief has an old disk copy and the old root key, and the operator shares still decrypt the
 /// copied share. After a root key rotation, no key in the copy may authenticate a disk.
 #[test]
+#[ignore = "long: a further attack"]
 fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n1");
@@ -365,6 +374,7 @@ fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
 /// The share of a single node is the root key. When more nodes join, the domain key is rotated
 /// automatically, all records are re-encrypted, and the old key is retired.
 #[test]
+#[ignore = "long: a further attack"]
 fn growing_from_one_node_replaces_the_domain_key() {
     if !softhsm::ready() {
         return;
@@ -391,6 +401,7 @@ fn growing_from_one_node_replaces_the_domain_key() {
 
 /// sled follows links. An attacker once linked a file of the index to `ca.pem`, and the node wrote a forged record there.
 #[test]
+#[ignore = "long: a further attack"]
 fn the_data_directory_has_no_index_file() {
     let cluster = Cluster::start(1);
     let has_index = |dir: &std::path::Path| {

@@ -74,6 +74,7 @@ fn call(
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn no_request_fails_while_nodes_are_killed_cut_off_and_restarted() {
     let mut cluster = Cluster::start(3);
     let agent = Agent::on_socket(&cluster);

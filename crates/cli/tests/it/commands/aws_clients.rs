@@ -9,6 +9,7 @@ use conclave_prerequisites::{has_programs, has_python, report_skip};
 use crate::harness::is_soak_run;
 
 #[test]
+#[ignore = "long: third-party programs"]
 fn aws_clients_find_what_they_know() {
     if !has_python() || !has_programs(&["node", "npm"]) {
         return;

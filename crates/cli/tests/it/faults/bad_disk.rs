@@ -46,6 +46,7 @@ const CALLS: [(Role, &str, u64); 8] = [
 ];
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_failed_write_or_sync_stops_the_node_and_loses_nothing() {
     if !faults::ready() {
         return;
@@ -75,6 +76,7 @@ fn a_failed_write_or_sync_stops_the_node_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn the_log_does_without_direct_writes() {
     if !faults::ready() {
         return;
@@ -91,6 +93,7 @@ fn the_log_does_without_direct_writes() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_slow_disk_slows_and_stops_nothing() {
     if !faults::ready() {
         return;
@@ -119,6 +122,7 @@ fn a_slow_disk_slows_and_stops_nothing() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_disk_that_hangs_comes_back_without_a_person() {
     if !faults::ready() {
         return;
@@ -152,6 +156,7 @@ fn a_disk_that_hangs_comes_back_without_a_person() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_node_with_a_full_disk_resumes_when_space_is_free() {
     if !faults::ready() {
         return;

@@ -53,6 +53,7 @@ fn a_node_that_was_away_catches_up_by_log() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_node_that_was_away_catches_up_by_snapshot() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100"]);
     // Low concurrency gives small batches and many log entries, so the leader purges far beyond the

@@ -33,6 +33,7 @@ const PAUSE_SECS: (&str, u64) = ("CONCLAVE_PAUSE_SECS", 8);
 const ELECTIONS_MAX: u64 = 2;
 
 #[test]
+#[ignore = "long: a further fault"]
 fn one_wrong_clock_moves_nothing() {
     if !faults::ready() {
         return;
@@ -116,6 +117,7 @@ fn a_jump_of_all_clocks_destroys_nothing_and_stops_nothing() {
 
 /// To the nodes, a pause that their hypervisor hides looks like a jump.
 #[test]
+#[ignore = "long: a further fault"]
 fn a_rolling_restart_of_a_majority_accepts_the_clocks() {
     if !faults::ready() {
         return;
@@ -137,6 +139,7 @@ fn a_rolling_restart_of_a_majority_accepts_the_clocks() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_cluster_that_was_off_for_30_days_starts_normally() {
     if !faults::ready() {
         return;
@@ -159,6 +162,7 @@ fn a_cluster_that_was_off_for_30_days_starts_normally() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn opening_under_a_wrong_clock_warns_and_the_standstill_fails_doctor_and_keeps_backups() {
     if !faults::ready() {
         return;
@@ -198,6 +202,7 @@ fn opening_under_a_wrong_clock_warns_and_the_standstill_fails_doctor_and_keeps_b
 /// Approvals count only from the last addition or removal of a name. A fast clock must not move
 /// that time into the future.
 #[test]
+#[ignore = "long: a further fault"]
 fn one_fast_clock_does_not_keep_a_node_out() {
     if !faults::ready() {
         return;
@@ -218,6 +223,7 @@ fn one_fast_clock_does_not_keep_a_node_out() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_paused_process_takes_nothing_back() {
     if !faults::ready() {
         return;

@@ -27,6 +27,7 @@ enum Victim {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
     if !ready() {
         return;

@@ -24,6 +24,7 @@ const ALL: [&str; 3] = ["n1", "n2", "n3"];
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "long: a further fault"]
 fn three_full_nodes_return_to_service_by_the_guide_without_more_space() {
     if !faults::ready() {
         return;
@@ -66,6 +67,7 @@ fn three_full_nodes_return_to_service_by_the_guide_without_more_space() {
 /// Here the audit log alone frees too little, and no new entries push the old ones out of the Raft
 /// log.
 #[test]
+#[ignore = "long: a further fault"]
 fn archiving_on_a_full_disk_also_frees_the_raft_log() {
     if !faults::ready() {
         return;
@@ -127,6 +129,7 @@ fn a_full_disk_stops_uses_and_rations_denials_but_a_key_can_be_disabled() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn one_full_disk_restricts_the_service_only_while_the_quorum_needs_it() {
     if !faults::ready() {
         return;
@@ -154,6 +157,7 @@ fn one_full_disk_restricts_the_service_only_while_the_quorum_needs_it() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn nodes_without_a_reserve_name_their_full_disks_and_stop_and_start() {
     if !faults::ready() {
         return;
@@ -209,6 +213,7 @@ fn nodes_without_a_reserve_name_their_full_disks_and_stop_and_start() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn doctor_foresees_the_full_disk_and_no_key_is_destroyed_on_it() {
     if !faults::ready() {
         return;

@@ -63,6 +63,7 @@ fn check_of_seal(nodes: &EmptyNodes, domain: &str) -> Command {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_silent_name_server_only_slows_and_a_lost_name_is_reported() {
     if !faults::ready() || !enter_namespaces() {
         return;

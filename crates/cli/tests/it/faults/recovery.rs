@@ -290,11 +290,13 @@ fn grow(cluster: &mut Cluster, first: &str, shares: &[PathBuf]) {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_domain_is_recovered_from_the_disk_of_its_leader() {
     from_the_disk_of(Cluster::leader);
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_domain_is_recovered_from_the_disk_of_a_follower() {
     from_the_disk_of(Cluster::follower);
 }
@@ -350,6 +352,7 @@ fn a_changed_disk_is_not_recovered_from() {
 
 /// All HSMs and two disks are lost. Operator shares are enough to open the last disk.
 #[test]
+#[ignore = "long: a further fault"]
 fn a_domain_is_recovered_when_all_hsm_tokens_are_lost() {
     if !softhsm::ready() {
         return;
@@ -384,6 +387,7 @@ fn a_domain_is_recovered_when_all_hsm_tokens_are_lost() {
 
 /// Only a snapshot and the matching audit files survive.
 #[test]
+#[ignore = "long: a further fault"]
 fn a_domain_is_recovered_from_a_snapshot() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100"]);
     let first = write_one(cluster.env(), cluster.dir.path(), 0).unwrap();

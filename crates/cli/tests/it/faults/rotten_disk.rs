@@ -48,6 +48,7 @@ const ALL: [(Damage, bool); 12] = [
 ];
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_changed_bit_is_detected_or_repaired() {
     if !faults::ready() {
         return;
@@ -87,6 +88,7 @@ fn a_changed_bit_is_detected_or_repaired() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn every_bit_of_a_log_entry_counts() {
     if !faults::ready() {
         return;
@@ -128,6 +130,7 @@ fn every_bit_of_a_log_entry_counts() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn what_rots_under_a_running_node_is_never_served() {
     if !faults::ready() {
         return;
@@ -174,6 +177,7 @@ fn what_rots_under_a_running_node_is_never_served() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_rolled_back_index_is_rebuilt() {
     if !faults::ready() {
         return;
@@ -206,11 +210,13 @@ fn a_rolled_back_index_is_rebuilt() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_rolled_back_disk_stops_the_leader() {
     roll_back_disk(true);
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_rolled_back_disk_stops_a_follower() {
     roll_back_disk(false);
 }
@@ -245,6 +251,7 @@ fn roll_back_disk(leads: bool) {
 
 /// The disk of a single node is the last copy of the domain.
 #[test]
+#[ignore = "long: a further fault"]
 fn a_node_with_missing_folders_refuses_to_start_until_they_are_back() {
     let mut cluster = Cluster::start(1);
     cluster.kill("n1");

@@ -7,6 +7,7 @@ use crate::harness::{Cluster, LONG, json, wait_for};
 use crate::operations::monitoring::observer::{doctor, problems};
 
 #[test]
+#[ignore = "long: a further fault"]
 fn an_empty_mount_point_is_down_until_the_mount_returns_or_an_operator_adopts_it() {
     let mut site = Site::with_folder(1, &[]);
     site.turn_on("require");

@@ -35,6 +35,7 @@ const REENCRYPTION_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A domain has at most 16 domain keys.
 #[test]
+#[ignore = "long: waits"]
 fn a_rotation_that_finds_no_room_follows_the_retirement_of_older_keys() {
     let mut cluster = Cluster::start(1);
     cluster.add_spare_node("n2");
@@ -46,6 +47,7 @@ fn a_rotation_that_finds_no_room_follows_the_retirement_of_older_keys() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
     let cluster = Cluster::start(3);
     let runtime = Runtime::new().unwrap();
@@ -86,6 +88,7 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_leader_killed_in_the_middle_leaves_the_rest_to_the_next() {
     let mut cluster = Cluster::start(3);
     let runtime = Runtime::new().unwrap();

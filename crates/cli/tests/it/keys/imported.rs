@@ -96,6 +96,7 @@ fn node_index(id: &str) -> usize {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn material_expires_once_though_the_leader_dies_in_the_middle() {
     if !faults::ready() {
         return;
@@ -145,6 +146,7 @@ fn material_expires_once_though_the_leader_dies_in_the_middle() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn one_clock_expires_no_material_and_brings_none_back() {
     if !faults::ready() {
         return;
@@ -198,6 +200,7 @@ fn one_clock_expires_no_material_and_brings_none_back() {
 
 /// The leader, or the whole cluster, is killed right after an acknowledgement.
 #[test]
+#[ignore = "long: a further fault"]
 fn deleted_material_is_gone_and_imported_material_is_there_whoever_dies() {
     let mut cluster = Cluster::start(3);
     let nodes = cluster.names();

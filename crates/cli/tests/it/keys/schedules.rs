@@ -21,6 +21,7 @@ fn is_gone(cluster: &Cluster, id: &str) -> bool {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
     if !faults::ready() {
         return;
@@ -69,6 +70,7 @@ fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn one_clock_ahead_destroys_and_rotates_nothing() {
     if !faults::ready() {
         return;

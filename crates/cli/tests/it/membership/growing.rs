@@ -15,6 +15,7 @@ use crate::harness::{self, Cluster, LONG, json, run, wait_for};
 const CLIENTS: usize = 4;
 
 #[test]
+#[ignore = "long: sustained load"]
 fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
     if !softhsm::ready() {
         return;

@@ -364,6 +364,7 @@ fn an_interrupted_init_can_be_repeated() {
 /// Two of three nodes die after all shares are delivered. The operator must be able to continue
 /// whether or not the first txn was committed.
 #[test]
+#[ignore = "long: waits"]
 fn after_a_crash_before_the_first_txn_init_is_complete_or_repeatable() {
     let mut nodes = EmptyNodes::start(&THREE);
     let prepared = prepare(&nodes, "n1");

@@ -58,6 +58,7 @@ fn is_refused(cluster: &Cluster, id: &str, reason: &str) {
 
 /// The thief takes all connections that a node may have, and sends requests to join without approvals.
 #[test]
+#[ignore = "long: a further attack"]
 fn a_thief_of_the_tls_key_does_not_keep_a_new_node_out() {
     let mut cluster = Cluster::start(3);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n4"), "n4");

@@ -60,6 +60,7 @@ fn leader_at(cluster: &Cluster, id: &str) -> String {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn one_to_three_to_five_to_three_under_load() {
     let mut cluster = Cluster::start(1);
     let key = new_key(&cluster);
@@ -182,6 +183,7 @@ fn a_node_is_added_while_a_voter_is_sealed() {
 /// The node never receives the log entry of its removal, and must learn of the removal from the
 /// members.
 #[test]
+#[ignore = "long: waits"]
 fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "50"]);
     let key = new_key(&cluster);
@@ -260,6 +262,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
 
 /// The command retries until its timeout, and the old member might be healthy.
 #[test]
+#[ignore = "long: a further fault"]
 fn a_wrong_address_removes_no_member_and_leaves_few_audit_entries() {
     let cluster = Cluster::start(3);
     for (verb, name) in [("add", "n4"), ("replace", "n3")] {
@@ -292,6 +295,7 @@ fn a_wrong_address_removes_no_member_and_leaves_few_audit_entries() {
 /// The old machine is paused while a new machine takes its name. The members must refuse the old
 /// machine although the name is valid.
 #[test]
+#[ignore = "long: a further fault"]
 fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
     let mut cluster = Cluster::start(3);
     let raft_id = |cluster: &Cluster| cluster.own_status("n3").unwrap()["raft_id"].as_u64();

@@ -19,6 +19,7 @@ const ROUNDS: usize = 1;
 const GAP_MAX: Duration = Duration::from_millis(300);
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_rolling_restart_costs_nobody_more_than_one_retry() {
     let mut cluster = Cluster::start(3);
     let load = start_load(&cluster);
@@ -39,6 +40,7 @@ fn a_rolling_restart_costs_nobody_more_than_one_retry() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn draining_the_leader_costs_nobody_more_than_one_retry() {
     let cluster = Cluster::start(3);
     let load = start_load(&cluster);

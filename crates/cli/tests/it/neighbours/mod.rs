@@ -25,6 +25,7 @@ macro_rules! test_rows {
             use super::{Failure, rows, run_cells};
             $(
                 #[test]
+                #[ignore = "long: waits"]
                 $(#[$condition])*
                 fn $test() {
                     run_cells(&$row, &Failure::selected());

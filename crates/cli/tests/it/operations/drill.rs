@@ -142,6 +142,7 @@ fn start_zones(seal: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn nodes_with_operator_seals_are_cut_off_under_load_and_lose_no_write() {
     let _alone = Machine::reserve();
     match count_from("CONCLAVE_DRILLS", 1) {
@@ -151,6 +152,7 @@ fn nodes_with_operator_seals_are_cut_off_under_load_and_lose_no_write() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn nodes_with_hsms_are_stopped_under_load_and_lose_no_write() {
     if !softhsm::ready() {
         return;
@@ -162,6 +164,7 @@ fn nodes_with_hsms_are_stopped_under_load_and_lose_no_write() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn the_nodes_refuse_a_drill_that_is_unsafe_or_not_allowed() {
     let _alone = Machine::reserve();
     let mut cluster = Cluster::start_with(3, &["--zones", "a,a,b"]);
@@ -242,6 +245,7 @@ fn a_drill_needs_a_route_to_every_node_and_finds_it_among_the_endpoints() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() {
     let _alone = Machine::reserve();
     const CUT_OFF: &str = "this node is cut off";
@@ -280,6 +284,7 @@ fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() 
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn under_the_goal_standby_a_target_takes_the_place_of_a_node_that_fails_late() {
     if !softhsm::ready() {
         return;
@@ -298,6 +303,7 @@ fn under_the_goal_standby_a_target_takes_the_place_of_a_node_that_fails_late() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_stopped_node_returns_without_controller_and_without_people() {
     if !softhsm::ready() {
         return;

@@ -21,6 +21,7 @@ use crate::harness::{Cluster, LONG, count_from, faults, is_soak_run, json, keys,
 const CLIENTS: usize = 16;
 
 #[test]
+#[ignore = "long: sustained load"]
 fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
     if !softhsm::ready() {
         return;

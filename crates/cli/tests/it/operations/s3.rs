@@ -132,6 +132,7 @@ fn the_snapshot_of_an_unfinished_backup_stays_until_it_is_old() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn each_prefix_keeps_its_own_copy_of_a_shared_segment() {
     let (cluster, store) = (Cluster::start(1), Store::start());
     let key = keys::key(&cluster, &["create"]).unwrap()["arn"].as_str().unwrap().to_owned();

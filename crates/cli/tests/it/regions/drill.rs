@@ -158,6 +158,7 @@ fn a_restore_drill_opens_a_backup_only_in_an_allowed_and_audited_region() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn the_leader_returns_home_without_a_failed_request_and_a_drain_keeps_it_there() {
     let cluster = start("a,b,b", "standby", &["--home", "b"]);
     let node = |command: &str, id: &str| run(cluster.cli().args(["node", command, id]));

@@ -82,6 +82,7 @@ fn audit_entries(cluster: &Cluster, id: &str, action: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_restart_needs_no_operator_unless_a_voter_and_the_quorum_are_both_missing() {
     let mut cluster = two_plus_one();
     let traffic = Traffic::start(&cluster, &create_key(&cluster), &ALL, 2);
@@ -218,6 +219,7 @@ fn generate_random_at(cluster: &Cluster, id: &str, header: &str) -> String {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn after_a_promotion_the_old_majority_is_fenced_and_clients_never_go_back() {
     let mut cluster = two_plus_one();
     let agent = Agent::start(&cluster);
@@ -290,6 +292,7 @@ fn after_a_promotion_the_old_majority_is_fenced_and_clients_never_go_back() {
 
 /// The goal is set while the nodes run. The paused nodes wake up connected to each other.
 #[test]
+#[ignore = "long: waits"]
 fn a_majority_that_was_paused_during_a_promotion_wakes_up_fenced() {
     let mut cluster = start("a,a,b", "zone", &["--home", "a"]);
     let request = SetPlacementRequest {

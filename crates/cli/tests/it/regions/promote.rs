@@ -194,6 +194,7 @@ fn a_standby_is_promoted_with_a_hold_and_the_lost_region_returns() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn of_two_standbys_only_the_newer_is_promoted_and_loses_nothing() {
     let mut cluster = start("a,a,b,b", "standby", &["--home", "a"]);
     cluster.kill("n3");
@@ -331,6 +332,7 @@ fn a_hold_raises_the_feature_level_of_an_old_backup_only_on_request() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_partial_standby_is_promoted_only_with_consent_to_the_loss() {
     let mut cluster = start("a,a,b", "standby", &["--home", "a", "--snapshot-entries", "20"]);
     cluster.kill("n3");

@@ -77,6 +77,7 @@ fn a_sealed_node_is_silent_and_the_others_go_on() {
 }
 
 #[test]
+#[ignore = "long: a further attack"]
 fn exactly_k_operator_shares_make_a_node_share_ready() {
     let foreign = Cluster::start(1);
     let mut cluster = Cluster::start(3);

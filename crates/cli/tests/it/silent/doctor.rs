@@ -11,6 +11,7 @@ use crate::harness::{Cluster, LONG, run, wait_for};
 use crate::operations::monitoring::observer::{Observer, doctor, problems, scrape};
 
 #[test]
+#[ignore = "long: a further fault"]
 fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
     if !has_programs(&["promtool"]) {
         return;
@@ -183,6 +184,7 @@ fn exit_codes_are_true_for_a_missing_key_a_dead_node_and_an_empty_node() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_member_opens_without_its_start_code_file_and_doctor_names_the_file() {
     let mut cluster = Cluster::start_with_hsms(1);
     let file = cluster.node("n1").start_code_file();

@@ -70,6 +70,7 @@ struct Scene {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: sustained load"]
 async fn a_flood_of_costly_requests_delays_only_its_sender() {
     let cluster = Cluster::start(1);
     let load = |name| Certificate::load(&cluster.pki(), name);
@@ -90,6 +91,7 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: sustained load"]
 async fn a_flood_through_a_hundred_principals_delays_only_their_account() {
     let cluster = Cluster::start(1);
     let loud = Team::create(&cluster, "loud", "111111111111").await;

@@ -278,6 +278,7 @@ async fn wait_for_health(cluster: &Cluster, id: &str, code: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: waits"]
 async fn a_node_in_its_grace_is_not_ready_but_serves_and_can_be_undrained() {
     let mut cluster = Cluster::start(3);
     let id = &cluster.follower();

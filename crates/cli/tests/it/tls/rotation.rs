@@ -23,6 +23,7 @@ const CLIENTS: usize = 4;
 const ROUNDS_PER_CONNECTION: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: sustained load"]
 async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() {
     let mut cluster = Cluster::start(3);
     let first = cluster.pki();

@@ -38,6 +38,7 @@ const MEASURED: usize = 100;
 const SLOWER_MAX: u32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: waits"]
 async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     let cluster = Cluster::start(1);
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();

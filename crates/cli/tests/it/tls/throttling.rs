@@ -21,6 +21,7 @@ const BURST: u64 = 60;
 const SUMMARY_LIMIT: Duration = Duration::from_secs(150);
 
 #[test]
+#[ignore = "long: waits"]
 fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
     let mut cluster = Cluster::start(1);
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();

@@ -8,6 +8,7 @@ use crate::harness::{Cluster, LONG, wait_for};
 use crate::links::{Domain, cut, heal, link};
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_link_outlasts_the_renewed_certificates_of_both_domains() {
     let eu = Domain::start("eu", "frankfurt", 1);
     let us = Cluster::start(1);

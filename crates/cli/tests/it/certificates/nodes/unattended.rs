@@ -18,6 +18,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const CLIENTS: usize = 20;
 
 #[test]
+#[ignore = "long: sustained load"]
 fn short_certificates_renew_under_load_and_through_restarts() {
     run_unattended(16, Duration::from_secs(17), Duration::from_millis(200));
 }

@@ -10,6 +10,7 @@ use crate::harness::{Cluster, LONG, run, wait_for};
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
+#[ignore = "long: a further fault"]
 fn new_files_bring_back_a_domain_whose_certificates_have_all_expired() {
     let mut cluster = Cluster::start(3);
     run(&mut cluster.command("key create --alias before", &[]));

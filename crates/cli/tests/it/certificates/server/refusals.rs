@@ -26,6 +26,7 @@ use crate::harness::{Cluster, LONG, wait_for};
 const DEV: &str = "spiffe://dev/client/dev";
 
 #[test]
+#[ignore = "long: waits"]
 fn wrong_renewals_and_a_second_enrolment_are_refused_and_audited() {
     let (cluster, runtime) = (Cluster::start(1), Runtime::new().unwrap());
     let _inside = runtime.enter();

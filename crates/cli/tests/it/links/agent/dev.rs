@@ -71,6 +71,7 @@ fn one_access_key_serves_both_regions_also_after_the_restart_of_a_node() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn two_domains_of_three_nodes_are_ready_within_15_seconds() {
     let began = Instant::now();
     let count = "ls -d \"$CONCLAVE_DEV_DIR\"/*/n?/data | wc -l";

@@ -6,6 +6,7 @@ use crate::harness::{LONG, wait_for};
 use crate::links::{cut, start_domains};
 
 #[test]
+#[ignore = "long: a further fault"]
 fn operators_add_watch_suspend_and_remove_a_link() {
     let [eu_domain, us_domain] = start_domains([("eu", "frankfurt"), ("us", "virginia")]);
     let (eu, us) = (Terminal::at(&eu_domain), Terminal::at(&us_domain));

@@ -79,6 +79,7 @@ fn after_a_promotion_and_the_return_one_primary_remains_and_everything_decrypts(
 
 /// `CONCLAVE_PROMOTED_KEYS=10000` is the long size.
 #[test]
+#[ignore = "long: sustained load"]
 fn many_replicas_are_promoted_in_one_run() {
     let count = count_from("CONCLAVE_PROMOTED_KEYS", 100);
     let [eu, us_domain] = start_linked([("eu", "frankfurt"), ("us", "virginia")]);

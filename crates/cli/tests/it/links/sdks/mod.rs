@@ -9,11 +9,13 @@ use crate::harness::machine::Machine;
 use crate::harness::{binary, faults};
 
 #[test]
+#[ignore = "long: third-party programs"]
 fn sdks_decrypt_in_both_domains_across_cuts() {
     run_lanes(&["short"]);
 }
 
 #[test]
+#[ignore = "long: third-party programs"]
 fn sdks_and_terraform_meet_a_cut_at_each_step_of_every_operation() {
     run_lanes(&[]);
 }

@@ -12,6 +12,7 @@ use crate::links::Domain;
 /// The domains share a CA, and so call with the nodes' own certificates.
 /// `CONCLAVE_TEST_LINKED_KEYS=10000` is the long size.
 #[test]
+#[ignore = "long: sustained load"]
 fn a_rotation_does_not_wait_for_a_full_pass() {
     let count = count_from("CONCLAVE_TEST_LINKED_KEYS", 100);
     let (eu, us) = (Domain::start("eu", "frankfurt", 1), Cluster::start(1));

@@ -62,6 +62,7 @@ fn link_again(own: &Domain, other: &Domain) {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_new_leader_continues_the_link() {
     let (mut eu, us) = std::thread::scope(|scope| {
         let us = scope.spawn(|| Domain::start("us", "virginia", 1));
@@ -108,6 +109,7 @@ fn a_new_leader_continues_the_link() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_restore_suspends_the_link_and_a_full_pass_brings_back_newer_versions() {
     let [mut eu, us] = start_linked([("eu", "frankfurt"), ("us", "virginia")]);
     let (key, backups) = (eu.share_key_with(&us), eu.dir.path().join("backups"));
@@ -140,6 +142,7 @@ fn a_restore_suspends_the_link_and_a_full_pass_brings_back_newer_versions() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_change_that_waits_for_a_minute_is_a_finding() {
     let [eu, us] = start_linked([("eu", "frankfurt"), ("us", "virginia")]);
     let key = eu.share_key_with(&us);

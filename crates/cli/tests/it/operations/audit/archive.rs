@@ -41,6 +41,7 @@ fn assert_limited(cluster: &Cluster, file: &str, limit: &str) {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "50"]);
     let key = create_key(&cluster);

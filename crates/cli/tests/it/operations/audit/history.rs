@@ -14,6 +14,7 @@ use crate::operations::monitoring::observer::Observer;
 
 /// The only complete node is removed, so the operators must accept the loss twice.
 #[test]
+#[ignore = "long: sustained load"]
 fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
     if !has_programs(&["promtool"]) {
         return;

@@ -35,6 +35,7 @@ fn measure(cluster: &Cluster, line: &str) -> (Value, u64) {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn searches_read_few_entries_and_a_damaged_index_changes_no_answer() {
     let mut cluster = Cluster::start(1);
     let command = |line: &str| drop(run(cluster.cli().args(line.split(' '))));
@@ -92,6 +93,7 @@ fn searches_read_few_entries_and_a_damaged_index_changes_no_answer() {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_listing_beyond_the_memory_of_the_client_is_complete_and_in_order() {
     let cluster = Cluster::start(1);
     let key = create_key(&cluster);

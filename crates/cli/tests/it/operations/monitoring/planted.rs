@@ -25,6 +25,7 @@ fn expect_unproved(observer: &mut Observer, share: usize) {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     if !faults::ready() {
         return;
