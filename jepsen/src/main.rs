@@ -16,7 +16,6 @@ mod plan;
 mod regions;
 mod report;
 mod run;
-mod simulation;
 mod system;
 mod workload;
 
@@ -56,15 +55,6 @@ enum Command {
     Replay { folder: PathBuf },
     /// Print all verdicts in --out as Markdown.
     Report,
-    /// Run deterministic simulations in this process. Needs neither root nor a server binary.
-    Simulate {
-        /// The first seed.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-        /// How many seeds to run.
-        #[arg(long, default_value_t = 1)]
-        count: u64,
-    },
     /// Measure availability against the promised limits. Use a release build on an idle machine.
     #[command(subcommand)]
     Measure(Measurement),
@@ -91,7 +81,6 @@ fn main() -> Result<()> {
         Command::Replay { folder } => {
             run_all(&prepare()?, &[Summary::load(&folder)?.plan], &folder.join("replay"), false)
         }
-        Command::Simulate { seed, count } => simulation::run(seed..seed.saturating_add(count)),
         Command::Regions(selection) => selection.run(&prepare()?, &out.join("regions")),
         Command::Links(options) => options.run(&prepare()?, &out.join("links")),
         Command::Report => report::print(&out),

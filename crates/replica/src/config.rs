@@ -128,7 +128,7 @@ impl ReplicaConfig {
     }
 
     /// Validates the settings and builds openraft's configuration.
-    pub fn raft_config(&self) -> Result<openraft::Config, ConfigError> {
+    pub(crate) fn raft_config(&self) -> Result<openraft::Config, ConfigError> {
         if self.raft_id == 0 {
             return Err(ConfigError::NoRaftId);
         }

@@ -145,13 +145,13 @@ impl Object {
     }
 }
 
-pub(crate) fn set_access(name: &str, allowed: bool) -> v1::SetPrincipalRolesRequest {
+fn set_access(name: &str, allowed: bool) -> v1::SetPrincipalRolesRequest {
     let roles = allowed.then(|| "key-user".to_owned()).into_iter().collect();
     v1::SetPrincipalRolesRequest { name: name.to_owned(), roles }
 }
 
 /// The model has no time, so a recent use must not prevent a deletion.
-pub(crate) fn turn_off_deletion_protection() -> v1::PutAccessSettingsRequest {
+pub(super) fn turn_off_deletion_protection() -> v1::PutAccessSettingsRequest {
     let defaults = Settings::default().info().clone();
     let settings = v1::AccessSettings { deletion_protection_days: 0, ..defaults };
     v1::PutAccessSettingsRequest { settings: Some(settings) }

@@ -45,15 +45,15 @@ const SLOW_BATCHES_MIN: u32 = 8;
 const ADAPTIVE_WAIT_MAX: Duration = Duration::from_millis(4);
 /// A batch without a response is proposed again after this time. Most leader failures are detected
 /// sooner.
-pub const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after a failed proposal. A leader change ends the pause early.
 const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// The result of one txn.
-pub type TxnResult = Result<TxnOutcome, ProposeError>;
+pub(super) type TxnResult = Result<TxnOutcome, ProposeError>;
 
 /// The state of a node's proposer. A *ticket* of type `T` identifies the caller of a txn.
-pub struct Batcher<T> {
+pub(super) struct Batcher<T> {
     raft_id: RaftId,
     /// Identifies the current run of this node.
     nonce: [u8; 16],
@@ -78,7 +78,7 @@ pub struct Batcher<T> {
 }
 
 /// Identifies a proposal until [`Batcher::finish`].
-pub enum InFlight {
+pub(super) enum InFlight {
     /// The session id and the sequence number of each txn, and the time of the sending.
     Batch(Vec<TxnNumber>, Instant),
     /// The registration of this node's client session.
@@ -102,7 +102,7 @@ type TxnNumber = (u64, u64);
 
 impl<T> Batcher<T> {
     /// `nonce` must be new at each start of the node.
-    pub fn new(raft_id: RaftId, nonce: [u8; 16], now: Instant) -> Self {
+    pub(super) fn new(raft_id: RaftId, nonce: [u8; 16], now: Instant) -> Self {
         Self {
             raft_id,
             nonce,
@@ -123,13 +123,13 @@ impl<T> Batcher<T> {
     }
 
     /// Queues a txn. [`Batcher::take_results`] returns each ticket exactly once.
-    pub fn submit(&mut self, body: TxnBody, deadline: Instant, ticket: T) {
+    pub(super) fn submit(&mut self, body: TxnBody, deadline: Instant, ticket: T) {
         self.waiting.push_back(QueuedTxn { body, deadline, ticket });
     }
 
     /// The next proposal for the leader, if one is due. `applied` returns this node's applied index
     /// and the last hash of its audit log.
-    pub fn next_proposal(
+    pub(super) fn next_proposal(
         &mut self,
         now: Instant,
         applied: impl FnOnce() -> (u64, [u8; 32]),
@@ -161,13 +161,18 @@ impl<T> Batcher<T> {
     }
 
     /// When the queued txns become due without another event.
-    pub fn due_at(&self) -> Option<Instant> {
+    pub(super) fn due_at(&self) -> Option<Instant> {
         let has_room = self.session.is_some() && self.in_flight < BATCHES_IN_FLIGHT_MAX;
         (has_room && !self.waiting.is_empty()).then(|| self.next_batch_at())
     }
 
     /// Ends a proposal. Without a response from the leader, the content is proposed again.
-    pub fn finish(&mut self, proposal: InFlight, response: Option<peer::Applied>, now: Instant) {
+    pub(super) fn finish(
+        &mut self,
+        proposal: InFlight,
+        response: Option<peer::Applied>,
+        now: Instant,
+    ) {
         if response.is_none() {
             self.not_before = now + RETRY_AFTER;
         }
@@ -192,19 +197,19 @@ impl<T> Batcher<T> {
     }
 
     /// Ends the pause before a retry.
-    pub fn record_leader_change(&mut self, now: Instant) {
+    pub(super) fn record_leader_change(&mut self, now: Instant) {
         self.not_before = now;
     }
 
     /// Handles an applied session registration of any node.
-    pub fn record_registration(&mut self, registered: RegisteredSession) {
+    pub(super) fn record_registration(&mut self, registered: RegisteredSession) {
         if (registered.raft_id, registered.nonce) == (self.raft_id, self.nonce) {
             self.adopt_session(registered.session);
         }
     }
 
     /// Handles the outcomes of applied txns of any node.
-    pub fn record_outcomes(&mut self, outcomes: &[proto::Outcome]) {
+    pub(super) fn record_outcomes(&mut self, outcomes: &[proto::Outcome]) {
         for outcome in outcomes {
             match Outcome::from_proto(outcome) {
                 Ok((id, outcome)) => self.resolve((id.session, id.sequence), outcome),
@@ -216,7 +221,7 @@ impl<T> Batcher<T> {
     }
 
     /// Fails the txns whose deadlines have passed.
-    pub fn expire(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant) {
         if self.waiting.iter().any(|waiting| waiting.deadline <= now) {
             let late: VecDeque<_>;
             (late, self.waiting) = self.waiting.drain(..).partition(|it| it.deadline <= now);
@@ -229,7 +234,7 @@ impl<T> Batcher<T> {
     }
 
     /// Fails all txns, because the node stops.
-    pub fn abort_all(&mut self) {
+    pub(super) fn abort_all(&mut self) {
         self.results
             .extend(self.waiting.drain(..).map(|it| (it.ticket, Err(ProposeError::Stopped))));
         for sent in std::mem::take(&mut self.sent).into_values() {
@@ -238,12 +243,12 @@ impl<T> Batcher<T> {
     }
 
     /// The txns that have ended since the last call.
-    pub fn take_results(&mut self) -> impl Iterator<Item = (T, TxnResult)> {
+    pub(super) fn take_results(&mut self) -> impl Iterator<Item = (T, TxnResult)> {
         self.results.drain(..)
     }
 
     /// The log index of this node's newest registration. 0 before the first registration.
-    pub fn session(&self) -> u64 {
+    pub(super) fn session(&self) -> u64 {
         self.newest_session
     }
 
