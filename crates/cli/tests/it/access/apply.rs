@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
+use crate::harness::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
 
 const PEOPLE: &str = r#"
 [roles.app]

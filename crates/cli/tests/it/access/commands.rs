@@ -4,8 +4,8 @@ use conclave_crypto::totp;
 use conclave_input::time::unix_time;
 use serde_json::json;
 
-use super::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
 use crate::common::CliFixture;
+use crate::harness::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
 
 #[test]
 fn policy_check_needs_no_cluster_and_detects_the_kind_of_a_policy() {

@@ -3,7 +3,9 @@
 use conclave_input::time::unix_time;
 use serde_json::Value;
 
-use super::shell::{Shell, administration, assert_contains, iam, key_rule, policy, rule, when};
+use crate::harness::shell::{
+    Shell, administration, assert_contains, iam, key_rule, policy, rule, when,
+};
 
 const PEOPLE: &str = r#"
 [roles]

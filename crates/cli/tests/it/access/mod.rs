@@ -5,5 +5,4 @@ mod apply;
 mod commands;
 mod explain;
 mod revocation;
-pub(crate) mod shell;
 mod situations;

@@ -8,7 +8,7 @@ use conclave_client::{Client, ClientError, Reply, Revision};
 use conclave_proto::v1;
 use futures::future::join_all;
 
-use super::shell::{Shell, administration, key_rule, policy, rule};
+use crate::harness::shell::{Shell, administration, key_rule, policy, rule};
 use crate::harness::{Cluster, LONG, count_from, load};
 
 const NODES: usize = 3;

@@ -4,8 +4,8 @@ use conclave_input::time::unix_time;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
 use crate::harness::Cluster;
+use crate::harness::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
 use crate::harness::tls::{Ca, Certificate, handshake, tcp_from, tls};
 
 const ENCRYPT: &str = "encrypt alias/data --in plain --out sealed";

@@ -13,6 +13,7 @@ use conclave_seal::{
 };
 use prost::Message;
 
+use crate::harness::keys::key_and_ciphertext;
 use crate::harness::{
     Cluster, LONG, json, run, run_with_input, spare_node, start_code_files, wait_for,
     with_each_seal,
@@ -20,13 +21,6 @@ use crate::harness::{
 
 /// The time to watch a stolen node, enough for many rounds of share requests.
 const OBSERVATION_TIME: Duration = Duration::from_secs(12);
-
-fn key_and_ciphertext(cluster: &Cluster) -> (String, Vec<u8>) {
-    let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
-    let key = created["key_id"].as_str().unwrap().to_owned();
-    let encrypted = run_with_input(cluster.cli().args(["encrypt", "--key", &key]), b"secret");
-    (key, encrypted.stdout)
-}
 
 /// Asserts that the node unwraps its own share but never opens.
 fn assert_never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {

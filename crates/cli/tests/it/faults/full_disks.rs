@@ -14,10 +14,10 @@ use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::faults::{self, tool};
 use crate::harness::keys::{audited, key};
 use crate::harness::load::{client, client_as};
+use crate::harness::observer::{doctor, document, problems};
 use crate::harness::tls::Metrics;
 use crate::harness::traffic::{SEGMENT_ENTRIES, add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, binary, json, run, wait_for};
-use crate::operations::monitoring::observer::{doctor, document, problems};
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 /// A client retries a refusal for its whole timeout.

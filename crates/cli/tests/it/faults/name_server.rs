@@ -7,9 +7,9 @@ use std::process::Command;
 use crate::harness::faults::name_server::{NameServer, Replies, named};
 use crate::harness::faults::namespaces::enter_namespaces;
 use crate::harness::faults::{self, tool};
+use crate::harness::observer::{doctor, problems};
 use crate::harness::{LONG, conclave, json, run, spare_node, wait_for};
 use crate::membership::empty_nodes::{EmptyNodes, succeeded};
-use crate::operations::monitoring::observer::{doctor, problems};
 
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 const SILENT_SERVER: &str = "127.0.0.53";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{Cluster, json};
+use super::{Cluster, json, run_with_input};
 
 /// Runs `conclave key` with `args`.
 ///
@@ -28,4 +28,12 @@ pub fn audited(cluster: &Cluster, action: &str) -> BTreeMap<String, usize> {
         *times.entry(arn.rsplit('/').next().unwrap().to_owned()).or_default() += 1;
     }
     times
+}
+
+/// Creates a key, and encrypts `secret` with it.
+pub fn key_and_ciphertext(cluster: &Cluster) -> (String, Vec<u8>) {
+    let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
+    let key = created["key_id"].as_str().unwrap().to_owned();
+    let encrypted = run_with_input(cluster.cli().args(["encrypt", "--key", &key]), b"secret");
+    (key, encrypted.stdout)
 }

@@ -1,18 +1,22 @@
 //! Starts and controls clusters of real processes, with `conclave dev`.
 
+pub mod certificates;
 pub mod faults;
 pub mod files;
+pub mod journal;
 pub mod keys;
 pub mod load;
 pub mod machine;
 pub mod memory_scan;
 mod node;
+pub mod observer;
 pub mod offline;
 #[path = "../../../src/dev/ports.rs"]
 pub mod ports;
 mod process;
-mod regions;
+pub mod regions;
 pub mod scanner;
+pub mod shell;
 pub mod softhsm;
 pub mod steady;
 pub mod tls;

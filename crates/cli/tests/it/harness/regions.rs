@@ -1,4 +1,4 @@
-//! Certificates of other regions, and a second init with these certificates.
+//! Clusters with regions, certificates of other regions, and a second init with these certificates.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,13 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{Cluster, conclave, json, run};
+
+/// Starts a node for each item of `regions`, such as `a,a,b`, with the goal `survive`. Only these
+/// regions are allowed. `flags` go to `conclave dev`.
+pub fn start(regions: &str, survive: &str, flags: &[&str]) -> Cluster {
+    let flags = [&["--regions", regions, "--survive", survive], flags].concat();
+    Cluster::start_with(regions.split(',').count(), &flags)
+}
 
 impl Cluster {
     /// Replaces the certificate of a stopped node. An empty `region` stands for none.

@@ -8,10 +8,10 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::site::{Ciphertext, Site};
 use crate::harness::faults::ready;
 use crate::harness::faults::trace::{LOG_WRITES, SyscallFault};
 use crate::harness::files::copy_tree;
+use crate::harness::journal::{Ciphertext, Site};
 use crate::harness::{LONG, count_from, json, run, wait_for};
 
 /// Where a short run begins its search. A wrong guess costs only time.

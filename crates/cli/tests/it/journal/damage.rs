@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use conclave_proto::Exception;
 
-use super::site::{Ciphertext, Site, group_size};
 use crate::harness::files::read_tree;
+use crate::harness::journal::{Ciphertext, Site, group_size};
 use crate::harness::json;
 
 fn objects(site: &Site) -> BTreeSet<PathBuf> {

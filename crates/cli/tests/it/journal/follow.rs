@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_s3_mock::{Response, Store};
 
-use super::site::{Site, group_size};
+use crate::harness::journal::{Site, group_size};
 use crate::harness::keys::key;
 use crate::harness::{LONG, run, run_with_input, wait_for};
 

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use super::site::Site;
+use crate::harness::journal::Site;
+use crate::harness::observer::{doctor, problems};
 use crate::harness::{Cluster, LONG, json, wait_for};
-use crate::operations::monitoring::observer::{doctor, problems};
 
 #[test]
 #[ignore = "long: a further fault"]

@@ -10,8 +10,8 @@ use std::time::Duration;
 use conclave_client::{Client, ClientError};
 use parking_lot::Mutex;
 
-use super::site::{Ciphertext, Site, create_key, encrypt, rotate};
 use crate::harness::faults::SeededRng;
+use crate::harness::journal::{Ciphertext, Site, create_key, encrypt, rotate};
 use crate::harness::load::client;
 use crate::harness::workers::{Worker, Workers};
 use crate::harness::{count_from, run};

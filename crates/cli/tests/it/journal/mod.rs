@@ -12,5 +12,4 @@ mod kills;
 #[cfg(feature = "s3")]
 mod outage;
 mod promotion;
-mod site;
 mod stored_keys;

@@ -2,9 +2,9 @@
 
 use conclave_s3_mock::{Response, Store};
 
-use super::site::Site;
+use crate::harness::journal::Site;
+use crate::harness::observer::{doctor, problems, scrape};
 use crate::harness::{Cluster, LONG, json, run_with_input, wait_for};
-use crate::operations::monitoring::observer::{doctor, problems, scrape};
 
 #[test]
 fn nodes_without_a_repository_do_not_get_the_mode_require() {

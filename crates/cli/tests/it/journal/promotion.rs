@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use super::site::{Site, group_size};
 use crate::harness::files::copy_tree;
+use crate::harness::journal::{Site, group_size};
 use crate::harness::{json, run};
 
 #[test]

@@ -7,7 +7,7 @@ use conclave_proto::record::{StoredKeyAttribute, StoredKeyKind, StoredKeyType};
 use conclave_proto::v1;
 use serde_json::json;
 
-use super::site::{Site, group_size};
+use crate::harness::journal::{Site, group_size};
 use crate::harness::run;
 use crate::harness::scanner::{Marker, Scanner};
 

@@ -8,9 +8,9 @@ use conclave_analysis::health::Problem;
 use super::load::{self, LoadKey};
 use super::nodes::{ALL, POLL_INTERVAL, eventually, require};
 use super::row::{Expectation, Failure, Fixture, Row, Symptom};
+use crate::harness::observer::doctor;
 use crate::harness::wait_for;
 use crate::harness::workers::Workers;
-use crate::operations::monitoring::observer::doctor;
 
 /// How much longer than the slowest loop a failure lasts before SIGTERM.
 const MARGIN: Duration = Duration::from_secs(5);

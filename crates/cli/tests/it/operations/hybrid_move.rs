@@ -18,9 +18,9 @@ use shake::{ExtendableOutput, Shake256, Update, XofReader};
 use tokio::runtime::Runtime;
 
 use super::backup::create;
-use super::monitoring::observer::{doctor, problems};
 use crate::harness::files::read_tree;
 use crate::harness::keys::key;
+use crate::harness::observer::{doctor, problems};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 
 const WARNING: &str = "recovery-key-not-hybrid";

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::access::shell::{Shell, assert_contains};
+use crate::harness::shell::{Shell, assert_contains};
 
 const KEYS: &str = "[keys.invoices]\n[keys.orders]\ntags = { Data = \"eu\" }\n";
 const EU: &str =

@@ -7,8 +7,8 @@ use conclave_prerequisites::has_programs;
 
 use crate::harness::faults::{self, tool};
 use crate::harness::keys::key;
+use crate::harness::observer::{Observer, doctor, problems, scrape};
 use crate::harness::{Cluster, LONG, run, wait_for};
-use crate::operations::monitoring::observer::{Observer, doctor, problems, scrape};
 
 #[test]
 #[ignore = "long: a further fault"]

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::access::shell::{
+use crate::common::CliFixture;
+use crate::harness::shell::{
     Shell, administration, assert_contains, iam, key_rule, policy, rule, when,
 };
-use crate::common::CliFixture;
 
 #[test]
 fn policy_check_finds_what_a_write_would_refuse() {

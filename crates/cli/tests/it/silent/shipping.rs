@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::harness::observer::{doctor, problems};
 use crate::harness::tls::Ca;
 use crate::harness::{Cluster, LONG, address, run, run_with_input, wait_for};
 use crate::operations::audit::shipping::{Siem, event};
 use crate::operations::audit::{assert_fails, audit, auditor, create_key};
-use crate::operations::monitoring::observer::{doctor, problems};
 
 /// The default of syslog-ng.
 const FRAME_BYTES_MAX: usize = 64 << 10;

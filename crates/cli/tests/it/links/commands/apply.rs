@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::Terminal;
-use crate::access::shell::{administration, assert_contains, policy};
+use crate::harness::shell::{administration, assert_contains, policy};
 use crate::harness::tls::Metrics;
 use crate::harness::{LONG, wait_for};
 use crate::links::start_linked;

@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::Terminal;
-use crate::access::shell::{administration, assert_contains, policy};
 use crate::harness::run;
+use crate::harness::shell::{administration, assert_contains, policy};
 use crate::links::start_linked;
 
 #[test]

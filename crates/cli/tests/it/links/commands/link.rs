@@ -1,7 +1,7 @@
 //! `conclave link`, and the links in `conclave doctor`.
 
 use super::{SHARES, Terminal};
-use crate::access::shell::assert_contains;
+use crate::harness::shell::assert_contains;
 use crate::harness::{LONG, wait_for};
 use crate::links::{cut, start_domains};
 

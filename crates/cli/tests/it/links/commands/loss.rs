@@ -6,7 +6,7 @@ use conclave_proto::v1::{CreateKeyRequest, ReplicateKeyRequest};
 use futures::{StreamExt, stream};
 
 use super::{SHARES, Terminal};
-use crate::access::shell::{administration, assert_contains, key_rule, policy};
+use crate::harness::shell::{administration, assert_contains, key_rule, policy};
 use crate::harness::{LONG, count_from, wait_for};
 use crate::links::{cut, heal, start_linked};
 

@@ -5,10 +5,10 @@ use std::net::ToSocketAddrs;
 
 use crate::harness::faults::name_server::{NameServer, Replies, named};
 use crate::harness::faults::tool;
+use crate::harness::observer::{doctor, problems};
 use crate::harness::{Cluster, conclave, run};
 use crate::neighbours::nodes::{self, ALL, eventually, require};
 use crate::neighbours::row::{Cell, Failure, Fixture, Row, on_each_node};
-use crate::operations::monitoring::observer::{doctor, problems};
 
 const SERVER: &str = "127.0.0.54";
 const UNRESOLVED: Cell = Cell::reports(&[on_each_node("name-unresolved", ".example.test")]);

@@ -6,11 +6,11 @@ use conclave_prerequisites::has_programs;
 
 use super::shipping::event;
 use super::{assert_fails, audit, auditor, create_key};
+use crate::harness::observer::Observer;
 use crate::harness::tls::Metrics;
 use crate::harness::traffic::{SEGMENT_ENTRIES, add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use crate::operations::backup::create;
-use crate::operations::monitoring::observer::Observer;
 
 /// The only complete node is removed, so the operators must accept the loss twice.
 #[test]

@@ -12,7 +12,7 @@ use conclave_seal::operator::share_proof;
 use conclave_seal::operator_share::OperatorShare;
 use serde_json::{Value, json};
 
-use super::observer::{doctor, problems};
+use crate::harness::observer::{doctor, problems};
 use crate::harness::tls::{Ca, Certificate, channel};
 use crate::harness::{Cluster, LONG, conclave, json, run, spare_node, wait_for};
 

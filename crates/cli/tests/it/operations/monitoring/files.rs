@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use conclave_prerequisites::has_programs;
 use serde_json::{Value, json};
 
-use super::observer::{document, promtool, scrape};
+use crate::harness::observer::{document, promtool, scrape};
 use crate::harness::{Cluster, run};
 
 fn read(name: &str) -> String {

@@ -2,5 +2,4 @@
 
 mod commands;
 mod files;
-pub mod observer;
 mod planted;

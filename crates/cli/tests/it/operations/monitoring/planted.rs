@@ -6,9 +6,9 @@ use std::fs;
 use conclave_hsm_faults::control::Faults;
 use serde_json::json;
 
-use super::observer::{Observer, doctor, problems};
 use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::faults::{self, tool};
+use crate::harness::observer::{Observer, doctor, problems};
 use crate::harness::{Cluster, LONG, run, status_by, wait_for};
 
 /// `CKR_DEVICE_ERROR`.

@@ -13,8 +13,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use crate::harness::observer::{doctor, problems};
 use crate::harness::{Cluster, LONG, conclave, json, wait_for};
-use crate::operations::monitoring::observer::{doctor, problems};
 
 /// A key, and the settings that reach the key.
 #[derive(Clone)]

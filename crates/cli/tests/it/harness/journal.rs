@@ -13,8 +13,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::harness::load::client;
-use crate::harness::{Cluster, LONG, count_from, json, run, wait_for};
+use super::load::client;
+use super::{Cluster, LONG, count_from, json, run, wait_for};
 
 const PARALLEL_CALLS: usize = 32;
 

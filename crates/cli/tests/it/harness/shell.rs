@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf, process::Output};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, conclave, run};
+use super::{Cluster, conclave, run};
 
 pub struct Shell(pub Cluster);
 

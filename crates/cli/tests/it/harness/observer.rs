@@ -11,8 +11,8 @@ use conclave_faults::Clock;
 use conclave_input::time::unix_time;
 use serde_json::{Value, json};
 
-use crate::harness::tls::{Ca, Certificate, get};
-use crate::harness::{Cluster, LONG, wait_for};
+use super::tls::{Ca, Certificate, get};
+use super::{Cluster, LONG, wait_for};
 
 /// Longer than the `for` of every rule.
 const MINUTES: i64 = 20;
