@@ -1,7 +1,7 @@
 //! End-to-end tests of the `conclave` command and of whole clusters, as real processes.
 //!
 //! `harness` starts clusters, and `common` starts a scripted node. The remaining folders group the
-//! tests by subject. To run a subject: `cargo test -p conclave-cli --test it -- seals::`.
+//! tests by subject. To run a subject: `cargo test -p conclave-cli --test cluster -- seals::`.
 
 #![allow(
     unreachable_pub,

@@ -4,5 +4,4 @@ pub(crate) mod accounts;
 mod apply;
 mod commands;
 mod explain;
-mod revocation;
 mod situations;

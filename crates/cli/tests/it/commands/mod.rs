@@ -2,7 +2,6 @@
 
 mod agent;
 mod audit;
-mod audit_log;
 mod aws_clients;
 mod cli;
 mod client_examples;

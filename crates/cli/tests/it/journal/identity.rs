@@ -102,3 +102,16 @@ fn restart(cluster: &mut Cluster) {
     cluster.restart("n1");
     cluster.open_all(&["n1"]);
 }
+
+#[test]
+fn nodes_without_a_repository_do_not_get_the_mode_require() {
+    let cluster = Cluster::start_with(1, &[]);
+    let call = |line: &str| json(&mut cluster.command(&format!("backup journal {line}"), &[]));
+    for mode in ["off", "follow"] {
+        call(&format!("set {mode}")).unwrap();
+        let refusal = call("set require").unwrap_err();
+        assert!(refusal.contains("has no section [backup]"), "{refusal}");
+        assert_eq!(call("status").unwrap()["mode"], mode);
+    }
+    assert!(call("status").unwrap()["problems"].to_string().contains("has no section [backup]"));
+}

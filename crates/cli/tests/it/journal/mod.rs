@@ -8,8 +8,5 @@ mod damage;
 #[cfg(feature = "s3")]
 mod follow;
 mod identity;
-mod kills;
-#[cfg(feature = "s3")]
-mod outage;
 mod promotion;
 mod stored_keys;

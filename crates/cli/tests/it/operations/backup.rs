@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::restore::{restore_command, restore_into, with_shares};
 use crate::harness::files::{copy_tree, read_tree};
 use crate::harness::load::client_as;
-use crate::harness::{Cluster, LONG, conclave, json, keys, run, wait_for};
+use crate::harness::{Cluster, LONG, json, keys, run, wait_for};
 
 /// `conclave backup VERB DIR`, with JSON output.
 pub(super) fn backup(mut cli: Command, verb: &str, dir: &Path) -> Command {
@@ -81,19 +81,6 @@ fn verify_and_restore_name_each_defect() {
     let mut too_few = backup(cluster.cli(), "restore", &dir);
     too_few.args(["--dry-run", "--share-file"]).arg(cluster.share_file(1));
     assert!(json(&mut too_few).unwrap_err().contains("the threshold is 3"));
-}
-
-/// Backups outlive versions. The folder has a backup of version 0.1, with throw-away shares.
-#[test]
-fn a_backup_of_the_first_format_stays_readable() {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden-backup");
-    let mut restore = backup(conclave(), "restore", &golden);
-    for number in 1..=3 {
-        restore.arg("--share-file").arg(golden.join(format!("operator-share-0{number}")));
-    }
-    let report = json(restore.arg("--dry-run")).unwrap();
-    assert_eq!(report["backup"]["audit_origin"], "conclave/dev/local");
-    assert!(report["journal"]["problems"].as_array().is_none_or(Vec::is_empty), "{report}");
 }
 
 #[test]

@@ -5,7 +5,5 @@ mod evidence;
 mod fence;
 mod old_group;
 mod placement;
-mod promote;
-mod rules;
 
 use crate::harness::regions::start;

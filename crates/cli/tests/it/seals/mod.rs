@@ -5,7 +5,5 @@ mod hsm;
 pub mod kms;
 mod memory;
 mod operators;
-mod sealing;
-mod secrets;
 mod self_tests;
 mod share_epochs;

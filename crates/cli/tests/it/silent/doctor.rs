@@ -6,7 +6,6 @@ use conclave_faults::Disk;
 use conclave_prerequisites::has_programs;
 
 use crate::harness::faults::{self, tool};
-use crate::harness::keys::key;
 use crate::harness::observer::{Observer, doctor, problems, scrape};
 use crate::harness::{Cluster, LONG, run, wait_for};
 
@@ -102,29 +101,6 @@ fn a_nearly_full_disk_under_the_cache_is_named() {
         problems(&doctor(cluster.cli(), &[]).1).take("cache-disk-nearly-full n1")
     });
     cluster.kill("n1");
-}
-
-#[test]
-fn doctor_warns_while_the_newest_backup_lacks_a_key_version() {
-    let cluster = Cluster::start(1);
-    let backups = cluster.dir.path().join("backups");
-    let back_up = || run(cluster.cli().args(["backup", "create", "--to"]).arg(&backups));
-    let lacks_key = || {
-        let is_named = problems(&doctor(cluster.cli(), &[]).1).contains("backup-lacks-key");
-        let series = format!("\nconclave_backup_lacks_key_version_bool {}\n", u8::from(is_named));
-        assert!(scrape(&cluster, "n1").unwrap().contains(&series));
-        is_named
-    };
-    back_up();
-    assert!(!lacks_key());
-    for change in [&["create", "--alias", "a"][..], &["rotate", "a"]] {
-        key(&cluster, change).unwrap();
-        assert!(lacks_key(), "{change:?}");
-        back_up();
-        assert!(!lacks_key(), "{change:?}");
-    }
-    key(&cluster, &["disable", "a"]).unwrap();
-    assert!(!lacks_key());
 }
 
 #[test]

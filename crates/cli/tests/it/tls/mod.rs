@@ -1,7 +1,6 @@
 //! The listeners of a node: authentication, certificate reloads and denial of service.
 
 mod accounts;
-mod authentication;
 mod fairness;
 mod flawed_chain;
 mod load_balancer;

@@ -6,7 +6,6 @@ mod fallback;
 mod long_commands;
 mod renewal;
 mod revocation;
-mod two_people;
 
 use std::path::PathBuf;
 

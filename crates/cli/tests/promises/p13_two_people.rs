@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{assert_fails, command, command_as, enable_ca, succeed};
+use crate::harness::certificates::{assert_fails, command, command_as, enable_ca, succeed};
 use crate::harness::{Cluster, json};
 
 fn names(list: &Value) -> Vec<&str> {

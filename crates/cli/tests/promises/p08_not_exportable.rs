@@ -1,4 +1,4 @@
-//! P5: the files and the log output of a node reveal no secret.
+//! The files and the log output of a node reveal no secret.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};

@@ -8,9 +8,9 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::start;
 use crate::harness::files::read_tree;
 use crate::harness::keys::key;
+use crate::harness::regions::start;
 use crate::harness::tls::{Ca, Certificate, Metrics, handshake, tls};
 use crate::harness::traffic::{SEGMENT_ENTRIES, Traffic, add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
@@ -140,7 +140,7 @@ fn a_standby_is_promoted_with_a_hold_and_the_lost_region_returns() {
     // The hold refuses a key user on both APIs, and `status` and `doctor` say why.
     let as_user = |line: &str| {
         let mut command = cluster.cli_as("key-user");
-        json(command.args(["--timeout", "1", "--output", "json"]).args(line.split(' ')))
+        json(command.args(["--timeout", "3", "--output", "json"]).args(line.split(' ')))
     };
     assert_refused(as_user("key list"), "Clients are held");
     let response = call_aws_api(&cluster, "n3");

@@ -1,23 +1,10 @@
-//! In the mode `require`, only new material waits for a store that is down.
+//! A neighbour that fails stops only the calls that need it. `it/neighbours` has every neighbour.
 
 use conclave_s3_mock::{Response, Store};
 
 use crate::harness::journal::Site;
 use crate::harness::observer::{doctor, problems, scrape};
-use crate::harness::{Cluster, LONG, json, run_with_input, wait_for};
-
-#[test]
-fn nodes_without_a_repository_do_not_get_the_mode_require() {
-    let cluster = Cluster::start_with(1, &[]);
-    let call = |line: &str| json(&mut cluster.command(&format!("backup journal {line}"), &[]));
-    for mode in ["off", "follow"] {
-        call(&format!("set {mode}")).unwrap();
-        let refusal = call("set require").unwrap_err();
-        assert!(refusal.contains("has no section [backup]"), "{refusal}");
-        assert_eq!(call("status").unwrap()["mode"], mode);
-    }
-    assert!(call("status").unwrap()["problems"].to_string().contains("has no section [backup]"));
-}
+use crate::harness::{LONG, run_with_input, wait_for};
 
 #[test]
 fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::harness::regions::start;
 use crate::harness::shell::{Shell, assert_contains};
 
 const KEYS: &str = "[keys.invoices]\n[keys.orders]\ntags = { Data = \"eu\" }\n";
@@ -12,7 +13,7 @@ const APPLY: &str = "apply -f all --yes";
 
 #[test]
 fn rules_pin_keys_until_k_operators_loosen_them() {
-    let shell = Shell::on(super::start("a,a,a", "zone", &[]), &[]);
+    let shell = Shell::on(start("a,a,a", "zone", &[]), &[]);
     let rules = |text: &str| shell.write("all/rules.toml", text);
     let share = |number| format!("--share-file {}", shell.0.share_file(number).display());
     let shares = [1, 2, 3].map(share).join(" ");

@@ -1,0 +1,4 @@
+//! No node performs a use that an acknowledged change forbids.
+
+mod disable;
+mod revocation;
