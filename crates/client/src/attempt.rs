@@ -43,6 +43,8 @@ pub(crate) struct FailedAttempt {
     pub(crate) possibly_applied: bool,
     /// Whether a retry at the same endpoint is useless, because a certificate was rejected.
     pub(crate) permanent: bool,
+    /// The time that the attempt had, if it ran out.
+    pub(crate) timed_out_after: Option<Duration>,
 }
 
 /// Waits up to `limit` for the response. `gate` records whether the request has left the client.
@@ -61,7 +63,12 @@ pub(crate) async fn attempt<T>(
             let missing = if gate.withdraw() { "connection" } else { "response" };
             let message = format!("no {missing} within {:.1} s", limit.as_secs_f64());
             let failure = EndpointFailure { endpoint: endpoint.clone(), name: None, message };
-            AttemptError::Retry(FailedAttempt { failure, possibly_applied: true, permanent: false })
+            AttemptError::Retry(FailedAttempt {
+                failure,
+                possibly_applied: true,
+                permanent: false,
+                timed_out_after: Some(limit),
+            })
         }
     };
     if let AttemptError::Retry(failed) = &mut error {
@@ -79,7 +86,12 @@ pub(crate) fn classify_status(
         let name = header_value(status.metadata(), ERROR);
         let cause = name.as_deref().and_then(|name| cause_of(status, name));
         let failure = EndpointFailure { endpoint: endpoint.with_cause(cause), name, message };
-        AttemptError::Retry(FailedAttempt { failure, possibly_applied, permanent })
+        AttemptError::Retry(FailedAttempt {
+            failure,
+            possibly_applied,
+            permanent,
+            timed_out_after: None,
+        })
     };
     if let Some(error) = find_connect_error(status) {
         let permanent = matches!(error, ConnectError::Tls(_) | ConnectError::Refused(_));

@@ -200,6 +200,7 @@ impl RetryState {
                     failure: refusal.into(),
                     possibly_applied: false,
                     permanent: false,
+                    timed_out_after: None,
                 });
             }
             Err(AttemptError::Final(refusal))
@@ -240,7 +241,13 @@ impl RetryState {
         if failed.possibly_applied || failed.failure.name.is_some() {
             self.first_sent.get_or_insert(self.attempt_began);
         }
-        self.failures.retain(|known| known.endpoint != failed.failure.endpoint);
+        // The end of the call has cut the attempt short, so an earlier failure tells more.
+        let is_cut_short = failed.timed_out_after.is_some_and(|time| time < ATTEMPT_TIMEOUT_MIN);
+        let is_same = |known: &EndpointFailure| known.endpoint == failed.failure.endpoint;
+        if is_cut_short && self.failures.iter().any(is_same) {
+            return;
+        }
+        self.failures.retain(|known| !is_same(known));
         self.failures.push(failed.failure);
     }
 

@@ -89,6 +89,18 @@ async fn a_timeout_is_an_unknown_outcome_for_a_write_but_not_for_a_read() {
 }
 
 #[tokio::test]
+async fn a_last_attempt_without_enough_time_does_not_hide_the_cause() {
+    let cluster = Cluster::new("c1");
+    // After six refusals, the pauses have taken 1.1 s.
+    let response = |number| if number < 6 { sealed() } else { ScriptedResponse::Silence };
+    let (endpoint, _) = cluster.node(response).await;
+    let client = cluster.client(&[&endpoint], 2_000);
+    let error = client.describe_key(DescribeKeyRequest::default()).await.unwrap_err();
+    let ClientError::Unreachable { failures, .. } = error else { panic!("{error}") };
+    assert_eq!(failures[0].name.as_deref(), Some("KMSInternalException"), "{failures:?}");
+}
+
+#[tokio::test]
 async fn a_node_that_hangs_leaves_time_for_the_others() {
     let cluster = Cluster::new("c1");
     let (hanging, _) = cluster.node(|_| ScriptedResponse::Silence).await;
