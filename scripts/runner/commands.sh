@@ -35,20 +35,38 @@ install_tools() {
   . scripts/fault-tools
 }
 
-# Rust and gcc must build everything, so a call of another build tool fails the step.
-build_with_rust_and_gcc() {
-  local shims="$tools/forbidden"
+# without_tools TOOLS COMMAND...: fails if the command calls one of the tools.
+without_tools() {
+  local shims="${check_folder:?}/forbidden" tool
   rm -rf "$shims"
   mkdir -p "$shims"
-  for tool in make cmake clang protoc; do
+  for tool in $1; do
     printf '#!/bin/sh\necho %s >> "%s/called"\nexit 1\n' "$tool" "$shims" >"$shims/$tool"
     chmod +x "$shims/$tool"
   done
-  PATH="$shims:$PATH" build_checks
+  PATH="$shims:$PATH" "${@:2}"
   if [ -e "$shims/called" ]; then
-    echo "The build needs Rust and gcc only, but called: $(sort -u "$shims/called" | tr '\n' ' ')" >&2
+    echo "This step needs Rust and gcc only, but called: $(sort -u "$shims/called" | tr '\n' ' ')" >&2
     exit 1
   fi
+}
+
+build_with_rust_and_gcc() {
+  without_tools "make cmake clang protoc" build_checks
+}
+
+# The README's command. The tools are installed by now, so root may skip no test, as under nextest.
+test_with_rust_and_gcc() {
+  [ "$(id -u)" != 0 ] || export CONCLAVE_REQUIRE_TOOLS=1
+  without_tools "make cmake clang protoc python3 node npm apt-get" scripts/test
+}
+
+# Lints what the short tier does not build: the benchmarks, the program without its default features, and the
+# documentation of the public crates.
+lint_other_builds() {
+  without_warnings checks_cargo build --workspace --benches --locked --profile checks
+  without_warnings checks_cargo check --locked --profile checks --no-default-features --package conclave-cli
+  RUSTDOCFLAGS=-Dwarnings checks_cargo doc --locked --profile checks --no-deps --package=conclave-{client,proto,envelope}
 }
 
 # [test_threads=COUNT] run_tests TIER [ARGUMENT...]: TIER is short, long or both. `soak` is both, with more time.

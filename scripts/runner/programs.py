@@ -38,8 +38,8 @@ def test(arguments: list[str]) -> int:
     else:
         os.environ.pop("CONCLAVE_NO_FAULTS", None)
     match arguments:
-        case []:
-            return run_once([*table.TEST_SETUP, *skip_without_root(table.SHORT)], binary)
+        case ["--short"]:
+            return run_once(skip_without_root(table.SHORT), binary)
         case ["--all"]:
             return run_steps([], binary)
         case ["--step", *names] if names:
@@ -75,7 +75,7 @@ def soak(arguments: list[str]) -> int:
     parts = table.plan_soak(60 * parse_number(arguments[0])) if is_timed else select(table.SOAK, arguments[:1])
     parts = with_seed(parts, seed)
     release_build = find_target() / "release/conclave"
-    setup = [table.SOAK_TOOLS] if os.environ.get("CONCLAVE_BIN") else [table.SOAK_TOOLS, table.SOAK_BUILD]
+    setup = [table.TOOLS] if os.environ.get("CONCLAVE_BIN") else [table.TOOLS, table.SOAK_BUILD]
     binary = choose_binary(release_build)
     os.environ.update(CARGO_INCREMENTAL="0", CONCLAVE_SOAK="1")
     if is_timed:

@@ -29,10 +29,9 @@ def setup(name: str, command: str, *needs: str, track: str = "") -> Check:
 
 # scripts/test.
 
-TEST_SETUP = [
-    setup("tools", "install_tools"),
-    setup("build", "build_with_rust_and_gcc", track="main"),
-]
+TOOLS = setup("tools", "install_tools")
+BUILD = setup("build", "build_with_rust_and_gcc", track="main")
+TEST_SETUP = [TOOLS, BUILD]
 SOURCES = every(
     "cargo fmt --all --check",
     "scripts/check-structure",
@@ -48,14 +47,19 @@ SOURCES = every(
 )
 DOC_TESTS = "checks_cargo test --workspace --doc --locked --profile checks --quiet"
 GATE = every("scripts/compatibility/gate test", "scripts/compatibility/gate check", "scripts/migration/run check")
+# The tests that `test_core` of lib/test-build.sh leaves out.
+NOT_IN_README = "not (binary(=it) or binary(=promises)) or test(simulator::)"
 # The harness would take the earlier verdicts.
 CLEAR_VERDICTS = 'rm -rf "$target/jepsen-short"'
 
 # The short tier. The rows of the track `side` mostly wait, so they run beside their neighbours.
 SHORT = [
+    TOOLS,
+    Check("readme", "test_with_rust_and_gcc", uses_binary=False),
+    BUILD,
     Check("sources", SOURCES, uses_binary=False, track="side"),
     Check("doc-tests", DOC_TESTS),
-    Check("tests", "CONCLAVE_TEST_SEAL=operator CONCLAVE_FUZZ_PERCENT=10 run_tests short"),
+    Check("tests", f"CONCLAVE_TEST_SEAL=operator run_tests short --filterset '{NOT_IN_README}'"),
     Check(
         "power-loss",
         f"{CLEAR_VERDICTS}; short_jepsen run --workload register --fault power-loss --nodes 3 --rounds 3",
@@ -128,8 +132,8 @@ STEPS = [
     Check("integrations", "scripts/integrations/run", "other software and the console", needs_root=True),
     Check(
         "features",
-        "checks_cargo check --locked --profile checks --no-default-features --package conclave-cli",
-        "lints without the default features",
+        "lint_other_builds",
+        "the lints of the benchmarks, of a build without the default features, and of the public crates' documents",
         uses_binary=False,
     ),
     Check("dependencies", "scripts/checks/dependencies", "bans, licences, sources and advisories", uses_binary=False),
@@ -209,21 +213,19 @@ MODULES = [
     Module("rotation", "keys::domain_key_rotation", "CONCLAVE_ROTATION_KEYS=20000", "CONCLAVE_ROTATIONS=2"),
     Module("catchup", "faults::catch_up", "CONCLAVE_MISSED_ENTRIES=10000"),
     Module("restore", "operations::restore", "CONCLAVE_BACKUP_KEYS=100000", "CONCLAVE_BACKUPS=3"),
-    Module(
-        "journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_EVERY_WRITE=1", "CONCLAVE_JOURNAL_KILLS=20"
-    ),
+    Module("journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_EVERY_WRITE=1"),
     Module("stored-keys", "stored_keys::listing", "CONCLAVE_STORED_KEYS=100000", package="kms"),
     Module("rot", "faults::rotten_disk", repetitions="CONCLAVE_DAMAGES=12 CONCLAVE_ENTRY_BITS=1600"),
     Module("dealing", "faults::dealing_crashes", repetitions="CONCLAVE_DEALING_CRASHES=100"),
-    Module("disable", "keys::disable", repetitions="CONCLAVE_DISABLE_ROUNDS=1000"),
-    Module("revocation", "access::revocation", repetitions="CONCLAVE_REVOCATION_ROUNDS=1000"),
+    Module("losses", "p01_durable", repetitions="CONCLAVE_JOURNAL_KILLS=20"),
+    Module("disable", "p02_linearizable::disable", repetitions="CONCLAVE_DISABLE_ROUNDS=1000"),
+    Module("revocation", "p02_linearizable::revocation", repetitions="CONCLAVE_REVOCATION_ROUNDS=1000"),
     Module("certificates", "certificates::server::revocation", repetitions="CONCLAVE_CERTIFICATE_ROUNDS=200"),
     Module("growing", "membership::growing", repetitions="CONCLAVE_GROWTH_ROUNDS=100"),
 ]
 RENEWAL = "ignored_tests certificates::nodes::unattended"
 YEAR = "scripts/year/run --seed $seed"
 
-SOAK_TOOLS = setup("tools", "install_tools")
 SOAK_BUILD = setup(
     "build", "cargo build --release --locked -p conclave-cli -p conclave-jepsen --features conclave-cli/jemalloc"
 )

@@ -78,7 +78,7 @@ class Release(CloneTest):
 class Table(unittest.TestCase):
     def test_names_are_unique_and_prerequisites_come_first(self) -> None:
         for tier in (
-            table.TEST_SETUP + table.SHORT,
+            table.SHORT,
             table.TEST_SETUP + table.STEPS,
             table.SOAK,
             table.RELEASE,
@@ -101,5 +101,6 @@ class Table(unittest.TestCase):
 
     def test_every_module_with_a_long_form_exists(self) -> None:
         for module in [*table.MODULES, table.AWS, table.SIEM]:
-            path = table.ROOT / "crates" / module.package / "tests/it" / module.path.replace("::", "/")
-            self.assertTrue(path.is_dir() or path.with_suffix(".rs").is_file(), path)
+            tests = table.ROOT / "crates" / module.package / "tests"
+            path = module.path.replace("::", "/")
+            self.assertTrue([*tests.glob(f"*/{path}"), *tests.glob(f"*/{path}.rs")], path)

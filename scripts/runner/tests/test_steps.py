@@ -66,7 +66,7 @@ class Steps(CloneTest):
             "B": "touch $WORK/b-ended",
             "C": "echo c1; touch $WORK/c-began; await b-ended; sleep 0.3; note c-ended; false",
         }
-        self.expect("test", 1, None, "== a ==\na1\na2\n", "== c ==\nc1\n", "passed a", "FAILED c", **commands)
+        self.expect("test --short", 1, None, "== a ==\na1\na2\n", "== c ==\nc1\n", "passed a", "FAILED c", **commands)
         self.assertEqual((self.work / "ran").read_text().split()[3:], ["b", "c-ended", "d"])
 
     def test_output_appears_while_the_check_runs(self) -> None:
