@@ -18,7 +18,7 @@ class Steps(CloneTest):
             SHORT="row('a', track='main'), row('b', track='main'), row('c', track='side'), row('d')",
             SOAK="row('a'), row('b')",
         )
-        self.append("scripts/runner/table.py", "SOAK_TOOLS = row('tools')\n")
+        self.append("scripts/runner/table.py", "TOOLS = row('tools')\n")
 
     def test_an_interrupted_run_resumes_and_a_complete_run_starts_anew(self) -> None:
         self.expect("test --all", 143, "build a b", "interrupted b", "FAILED in total", A="echo '!! x'", B=INTERRUPT)
@@ -67,7 +67,7 @@ class Steps(CloneTest):
             "C": "echo c1; touch $WORK/c-began; await b-ended; sleep 0.3; note c-ended; false",
         }
         self.expect("test --short", 1, None, "== a ==\na1\na2\n", "== c ==\nc1\n", "passed a", "FAILED c", **commands)
-        self.assertEqual((self.work / "ran").read_text().split()[3:], ["b", "c-ended", "d"])
+        self.assertEqual((self.work / "ran").read_text().split()[2:], ["b", "c-ended", "d"])
 
     def test_output_appears_while_the_check_runs(self) -> None:
         with self.start("test --step a", A="echo begun; await seen") as process:

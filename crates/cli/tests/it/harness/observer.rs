@@ -35,7 +35,7 @@ pub fn promtool(args: [&str; 2], input: &Value) -> Result<(), String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), input.to_string()).unwrap();
     let output = Command::new("promtool").args(args).arg(file.path()).output();
-    let Output { status, stdout, stderr } = output.expect("promtool; scripts/test installs it");
+    let Output { status, stdout, stderr } = output.expect("promtool; .ci/run installs it");
     status.success().then_some(()).ok_or(String::from_utf8([stdout, stderr].concat()).unwrap())
 }
 

@@ -1,6 +1,6 @@
 //! Fault injection into running nodes.
 //!
-//! The faults need root and a few tools, which `scripts/test` installs. Without them, [`ready`]
+//! The faults need root and a few tools, which `.ci/run` installs. Without them, [`ready`]
 //! skips the test. A fault that never triggered fails it, because the run would prove nothing.
 //! Dropping a fault undoes all changes to the machine, also after a panic.
 

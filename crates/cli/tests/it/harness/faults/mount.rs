@@ -114,7 +114,7 @@ impl Mount {
         let root = tempfile::tempdir_in(&self.dir).unwrap().keep();
         let mut bindfs = Command::new("bindfs");
         bindfs.arg("-f").arg(self.storage()).arg(&root).stdout(Stdio::null());
-        let process = bindfs.spawn().expect("bindfs; scripts/test installs it");
+        let process = bindfs.spawn().expect("bindfs; .ci/run installs it");
         let connection = wait_for("bindfs, which needs /dev/fuse", LONG, || {
             Some(device(&root)).filter(|found| *found != device(self.dir.path()))
         });
