@@ -4,7 +4,7 @@ use conclave_s3_mock::{Response, Store};
 
 use crate::harness::journal::Site;
 use crate::harness::observer::{doctor, problems, scrape};
-use crate::harness::{LONG, run_with_input, wait_for};
+use crate::harness::{LONG, json, run_with_input, wait_for};
 
 #[test]
 fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {
