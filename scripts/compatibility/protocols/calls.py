@@ -1,20 +1,16 @@
 """Sends the requests of a protocol, and turns the responses into facts."""
 
 import json
-import ssl
 from base64 import b64encode
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPSConnection
 
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
 from compatibility.surface.json_shapes import read_shape
 from lib.harness.client import Json
-from lib.harness.waiting import DEADLINE_SECS, wait_for
-from lib.harness.web import AccessKey, Response, sign_request
+from lib.harness.web import Response
 
 # No field of a request takes this value.
 INVALID: Json = [[]]
@@ -50,35 +46,6 @@ class Calls:
                 if send_body(invalid).status == HTTPStatus.BAD_REQUEST:
                     self.note(name, f"request field {path}", "read")
         return body
-
-
-@dataclass(frozen=True)
-class Server:
-    address: str
-    tls: ssl.SSLContext | None = None
-
-    def send(self, method: str, path: str, body: str, headers: dict[str, str]) -> Response:
-        """Like the clients of these protocols, the method waits while the server reports an outage."""
-
-        def poll() -> Response | None:
-            connection = (
-                HTTPSConnection(self.address, timeout=DEADLINE_SECS, context=self.tls)
-                if self.tls
-                else HTTPConnection(self.address, timeout=DEADLINE_SECS)
-            )
-            with closing(connection):
-                connection.request(method, path, body, headers)
-                response = connection.getresponse()
-                answer = Response(response.status, response.read().decode())
-            return None if answer.status in (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT) else answer
-
-        return wait_for(f"{self.address} to serve {path}", poll)
-
-    def post_signed(self, path: str, body: str, headers: dict[str, str], key: AccessKey, service: str) -> Response:
-        """Sends a POST with Signature Version 4."""
-        return self.send(
-            "POST", path, body, sign_request(headers | {"host": self.address}, body, key, service=service, path=path)
-        )
 
 
 def encode(data: bytes) -> str:

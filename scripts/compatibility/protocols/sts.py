@@ -4,10 +4,10 @@ from http import HTTPStatus
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
-from compatibility.protocols.calls import Calls, Server
+from compatibility.protocols.calls import Calls
 from compatibility.protocols.issuer import ISSUER_FLAGS, SUBJECT, Issuer
 from lib.harness.client import Client, Json, policy, share_flags
-from lib.harness.web import AccessKey, Response
+from lib.harness.web import AccessKey, Response, Server
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 FORM = {"content-type": "application/x-www-form-urlencoded"}

@@ -3,9 +3,9 @@
 import json
 from dataclasses import dataclass, replace
 
-from compatibility.protocols.calls import Calls, Server, encode
+from compatibility.protocols.calls import Calls, encode
 from lib.harness.client import Json
-from lib.harness.web import Response
+from lib.harness.web import Response, Server
 
 TEXT = encode(b"hello")
 BOUND = {"context": encode(b"table"), "associated_data": encode(b"row")}

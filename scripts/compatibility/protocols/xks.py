@@ -4,9 +4,9 @@ import json
 import uuid
 from dataclasses import replace
 
-from compatibility.protocols.calls import Calls, Server, encode
+from compatibility.protocols.calls import Calls, encode
 from lib.harness.client import Client, Json
-from lib.harness.web import AccessKey, Response
+from lib.harness.web import AccessKey, Response, Server
 
 CALLER = {
     "awsPrincipalArn": "arn:aws:iam::111122223333:role/billing",

@@ -22,10 +22,11 @@ LATE_SERIES = {
 def observe_routes(session: Recorder, listener: str, address: str) -> None:
     """`listener` is `api` or `probe`. A node is briefly not ready during an election, so 503 is no final answer."""
     tls = web.tls_context(session.client) if listener == "api" else None
+    url = f"{'https' if tls else 'http'}://{address}"
     for route in API_ROUTES if listener == "api" else PROBE_ROUTES:
 
         def final_status(route: str = route) -> int | None:
-            status = web.send(address, tls, route).status
+            status = web.send("GET", url + route, ca=tls).status
             return None if status == HTTPStatus.SERVICE_UNAVAILABLE else status
 
         session.seen.http[f"{listener} GET {route}"] = str(wait_for(f"{route} at {address}", final_status))
@@ -39,7 +40,7 @@ def observe_aws_operations(session: Recorder, operations: Sequence[str]) -> None
             session.seen.http[f"aws kms {operation}"] = "served"
     form = {"content-type": "application/x-www-form-urlencoded"}
     body = "Action=GetCallerIdentity&Version=2011-06-15"
-    if web.post(client.addresses[0], web.tls_context(client), body, form).status == HTTPStatus.OK:
+    if web.Server(client.addresses[0], web.tls_context(client)).send("POST", "/", body, form).status == HTTPStatus.OK:
         session.seen.http["aws sts GetCallerIdentity"] = "served"
 
 
@@ -49,7 +50,7 @@ def observe_metrics(session: Recorder, late_series: Collection[str]) -> None:
 
     def scrape() -> bool:
         for address in session.client.addresses:
-            session.seen.metrics.update(read_metrics(web.send(address, tls, "/metrics").body))
+            session.seen.metrics.update(read_metrics(web.send("GET", f"https://{address}/metrics", ca=tls).text))
         return all(series in session.seen.metrics for series in late_series)
 
     wait_for(f"the metrics {', '.join(sorted(late_series))}", scrape)

@@ -27,10 +27,10 @@ class Agent:
 
     def send(self, _method, path, body, _headers):
         if path != self.path:
-            return Response(404, '{"errors": []}')
+            return Response(404, b'{"errors": []}')
         if any(isinstance(json.loads(body).get(name), list) for name in self.fields):
-            return Response(400, '{"errors": []}')
-        return Response(200, json.dumps(ENVELOPE | {"data": self.data}))
+            return Response(400, b'{"errors": []}')
+        return Response(200, json.dumps(ENVELOPE | {"data": self.data}).encode())
 
 
 class TransitTest(unittest.TestCase):

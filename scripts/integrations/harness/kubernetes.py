@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 from integrations.harness.processes import Server, listens, run
-from integrations.harness.web import Response, send
+from lib.harness.web import Response, send
 
 PROGRAMS = ["etcd", "etcdctl", "kube-apiserver", "kubectl"]
 # Also the issuer of the service accounts' tokens.

@@ -8,7 +8,7 @@ from typing import Any
 
 from integrations.harness.cluster import start_agent
 from integrations.harness.processes import Server, Variables, listens
-from integrations.harness.web import Response, send
+from lib.harness.web import Response, send
 
 
 @dataclass(frozen=True)

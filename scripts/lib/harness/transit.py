@@ -20,10 +20,10 @@ class Transit:
 
     def send(self, path: str, request: Json = None) -> Json:
         """Posts to `/v1/PATH`, or reads it without a request. Returns the `data`, or `error` with the HTTP status."""
-        body = None if request is None else json.dumps(request)
-        response = web.send(self.address, None, f"/v1/{path}", body, {"x-vault-token": self.token})
+        method = "GET" if request is None else "POST"
+        response = web.send(method, f"http://{self.address}/v1/{path}", request, {"x-vault-token": self.token})
         if response.status not in (HTTPStatus.OK, HTTPStatus.NO_CONTENT):
-            return {"error": response.status, "message": response.body}
+            return {"error": response.status, "message": response.text}
         return json.loads(response.body)["data"] if response.body else {}
 
     def call(self, path: str, **request: Json) -> Json:

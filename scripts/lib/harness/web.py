@@ -1,4 +1,4 @@
-"""HTTP requests to a node: the monitoring routes and the AWS API."""
+"""Single HTTP requests, and the AWS API of a node."""
 
 import hashlib
 import hmac
@@ -6,11 +6,12 @@ import json
 import socket
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPSConnection
+from http.client import HTTPConnection, HTTPMessage, HTTPSConnection
+from urllib.parse import urlsplit
 
 from lib.harness.client import Client, Json
 from lib.harness.clock import REAL_TIME, Clock
@@ -23,7 +24,15 @@ VERIFY_WITHOUT_DATES = 0x200000
 @dataclass(frozen=True)
 class Response:
     status: int
-    body: str
+    body: bytes
+    headers: HTTPMessage = field(default_factory=HTTPMessage)
+
+    @property
+    def text(self) -> str:
+        return self.body.decode()
+
+    def json(self) -> Json:
+        return json.loads(self.body)
 
 
 @dataclass(frozen=True)
@@ -57,26 +66,44 @@ def read_server_serial(client: Client) -> str:
 
 
 def send(
-    address: str,
-    tls: ssl.SSLContext | None,
-    path: str,
-    body: str | None = None,
-    headers: dict[str, str] | None = None,
+    method: str,
+    url: str,
+    body: object = None,
+    headers: Mapping[str, str] | None = None,
+    ca: str | ssl.SSLContext | None = None,
     timeout_secs: float = DEADLINE_SECS,
 ) -> Response:
-    """Sends a POST with a body, or a GET without a body."""
-    connection = (
-        HTTPSConnection(address, timeout=timeout_secs, context=tls)
-        if tls
-        else HTTPConnection(address, timeout=timeout_secs)
-    )
+    """Sends one request, without the retries and the corrections of a client library.
+
+    Bytes go unchanged, and any other body as JSON. An `https` URL needs `ca`: a file, or a context that trusts the CA.
+    """
+    parts = urlsplit(url)
+    if parts.scheme == "https":
+        context = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)
+        connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=timeout_secs, context=context)
+    else:
+        connection = HTTPConnection(parts.netloc, timeout=timeout_secs)
+    payload = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     with closing(connection):
-        return _exchange(connection, path, body, headers or {})
+        return _exchange(connection, method, url.partition(parts.netloc)[2], payload, headers or {})
 
 
-def post(address: str, tls: ssl.SSLContext, body: str, headers: dict[str, str], path: str = "/") -> Response:
-    """Sends an AWS request on a new connection."""
-    return _wait_for_service(address, lambda: send(address, tls, path, body, headers))
+@dataclass(frozen=True)
+class Server:
+    """Sends each request on a new connection, and waits while the server reports an outage."""
+
+    address: str
+    tls: ssl.SSLContext | None = None
+    clock: Clock = REAL_TIME
+
+    def send(self, method: str, path: str, body: str, headers: dict[str, str]) -> Response:
+        url = f"{'https' if self.tls else 'http'}://{self.address}{path}"
+        return _wait_for_service(url, lambda: send(method, url, body.encode(), headers, self.tls))
+
+    def post_signed(self, path: str, body: str, headers: dict[str, str], key: AccessKey, service: str) -> Response:
+        """Sends a POST with Signature Version 4."""
+        signed = sign_request(headers | {"host": self.address}, body, key, self.clock, service, path)
+        return self.send("POST", path, body, signed)
 
 
 class Connections:
@@ -95,11 +122,11 @@ class Connections:
             # The node may have closed an idle connection.
             if kept := self._open.get((address, certificate)):
                 with suppress(ConnectionError, ssl.SSLEOFError):
-                    return _exchange(kept, "/", body, headers)
+                    return _exchange(kept, "POST", "/", body.encode(), headers)
                 kept.close()
             connection = HTTPSConnection(address, timeout=DEADLINE_SECS, context=tls_context(client, with_certificate))
             self._open[address, certificate] = connection
-            return _exchange(connection, "/", body, headers)
+            return _exchange(connection, "POST", "/", body.encode(), headers)
 
         return _wait_for_service(address, attempt)
 
@@ -108,10 +135,12 @@ class Connections:
             connection.close()
 
 
-def _exchange(connection: HTTPConnection, path: str, body: str | None, headers: dict[str, str]) -> Response:
-    connection.request("GET" if body is None else "POST", path, body, headers)
+def _exchange(
+    connection: HTTPConnection, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
+) -> Response:
+    connection.request(method, path, body, headers)
     response = connection.getresponse()
-    return Response(response.status, response.read().decode())
+    return Response(response.status, response.read(), response.headers)
 
 
 def _wait_for_service(address: str, attempt: Callable[[], Response]) -> Response:
@@ -144,17 +173,15 @@ def call_aws(
     if connections:
         response = connections.post(client, access_key is None, body, headers)
     else:
-        response = post(address, tls_context(client, access_key is None), body, headers)
+        response = Server(address, tls_context(client, access_key is None)).send("POST", "/", body, headers)
     return json.loads(response.body or "{}")
 
 
 def call_xks(client: Client, path: str, request: Json, access_key: AccessKey) -> Json:
     """Calls the proxy API of an external key store at the first endpoint. An error has the field `errorName`."""
-    address = client.addresses[0]
-    body = json.dumps(request)
-    headers = {"content-type": "application/json", "host": address}
-    headers = sign_request(headers, body, access_key, client.clock, "kms-xks-proxy", path)
-    return json.loads(post(address, tls_context(client, with_certificate=False), body, headers, path).body)
+    server = Server(client.addresses[0], tls_context(client, with_certificate=False), client.clock)
+    headers = {"content-type": "application/json"}
+    return server.post_signed(path, json.dumps(request), headers, access_key, "kms-xks-proxy").json()
 
 
 def sign_request(

@@ -11,12 +11,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass
-from http.client import HTTPConnection
 from pathlib import Path
 
-from lib.harness import processes
+from lib.harness import processes, web
 from lib.harness.cluster import Cluster, Node
 from lib.harness.waiting import DEADLINE_SECS, HarnessError, wait_for
 from lib.instructions.slow_clock import SlowClock
@@ -88,9 +87,7 @@ class Window:
 class Metrics:
     def __init__(self, node: Node) -> None:
         node.assert_running()
-        with closing(HTTPConnection(node.probe, timeout=DEADLINE_SECS)) as connection:
-            connection.request("GET", "/metrics")
-            lines = connection.getresponse().read().decode().splitlines()
+        lines = web.send("GET", f"http://{node.probe}/metrics").text.splitlines()
         self._samples = dict(line.rsplit(" ", 1) for line in lines if line and not line.startswith("#"))
 
     def total(self, name: str, label: str = "") -> int:

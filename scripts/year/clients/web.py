@@ -36,15 +36,16 @@ class Servers:
 
     def post(self, path: str, body: str, headers: Headers, sign: Callable[[Headers], Headers] = dict) -> str:
         address = self._addresses[0]
+        url = f"{'https' if self._tls else 'http'}://{address}{path}"
         try:
-            response = web.send(address, self._tls, path, body, sign(headers | {"host": address}), TIMEOUT_SECS)
+            response = web.send("POST", url, body.encode(), sign(headers | {"host": address}), self._tls, TIMEOUT_SECS)
         except (OSError, HTTPException) as error:
             raise self._fail_over(repr(error)) from None
         if response.status == HTTPStatus.OK:
-            return response.body
-        answer = f"{response.status} {response.body[:ERROR_CHARS_MAX]}"
+            return response.text
+        answer = f"{response.status} {response.text[:ERROR_CHARS_MAX]}"
         # AWS throttles with the status 400.
-        is_throttled = response.status == HTTPStatus.TOO_MANY_REQUESTS or "Throttling" in response.body
+        is_throttled = response.status == HTTPStatus.TOO_MANY_REQUESTS or "Throttling" in response.text
         if is_throttled or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             raise self._fail_over(answer)
         raise RefusedError(f"{address}: {answer}")

@@ -4,7 +4,8 @@ import json
 import re
 
 from integrations.harness.processes import Server
-from integrations.harness.web import send
+
+from lib.harness.web import send
 
 LINK = re.compile(r"http://127\.0\.0\.1:\d+/#token=[0-9a-f]{64}")
 

@@ -5,8 +5,9 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit
 from integrations.harness.processes import Server, listens, ok, refused, run, wait_for
-from integrations.harness.web import send
 from integrations.tests.console import browser, key_pages
+
+from lib.harness.web import send
 
 NEEDS = [*browser.PROGRAMS, "oidc-provider"]
 ISSUER = "https://127.0.0.1:9400"

@@ -20,10 +20,11 @@ from botocore.config import Config
 from cryptography.hazmat.primitives.asymmetric import ec
 from integrations.harness.cluster import Cluster, Node, audit, conclave
 from integrations.harness.processes import Server, attempt, listens, ok, run, wait_for
-from integrations.harness.web import send
 from integrations.tests.console import browser
 from integrations.tests.long.console_team import ISSUER, URL, sign_in
 from integrations.tests.support.web_identity import ROLES, assume, error_of, read_token, share_flags, sign
+
+from lib.harness.web import send
 
 NEEDS = [*browser.PROGRAMS, "oidc-provider"]
 SOURCE = f"--keys-url {ISSUER}/jwks --keys-ca web-ca.pem"

@@ -14,9 +14,10 @@ from botocore.validate import validate_parameters
 from integrations.harness.cluster import audit, conclave
 from integrations.harness.guide import Guide
 from integrations.harness.processes import Server, listens, ok, wait_for
-from integrations.harness.web import send
 from integrations.tests.support import xks, xks_specification
 from integrations.tests.support.xks_specification import all_calls, expect, key_calls
+
+from lib.harness.web import send
 
 PROBE_PORT = 7402
 

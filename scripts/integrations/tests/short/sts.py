@@ -10,8 +10,9 @@ import boto3
 import grpc
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import attempt, ok, refused, run, wait_for
-from integrations.harness.web import send
 from integrations.tests.support.web_identity import ROLES, Issuer, assume, error_of, share_flags
+
+from lib.harness.web import send
 
 SUBJECT = "oidc/test/pod:a"
 TRUST = "app --issuer test --subject pod:*"

@@ -7,7 +7,8 @@ import hvac
 from integrations.harness.cluster import Cluster, audit, restart_agent
 from integrations.harness.processes import ok, run, wait_for
 from integrations.harness.transit import encode, start_transit_agent
-from integrations.harness.web import send
+
+from lib.harness.web import send
 
 TEXT, OTHER = encode(b"hello"), encode(b"other")
 BODY_BYTES_MAX = 40 << 20

@@ -5,7 +5,8 @@ import json
 from base64 import b64decode
 
 from integrations.harness.transit import encode
-from integrations.harness.web import send
+
+from lib.harness.web import send
 
 TEXT, OTHER = encode(b"hello"), encode(b"other")
 BINARY = encode(bytes(range(256)))

@@ -12,7 +12,8 @@ from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from integrations.harness.web import send
+
+from lib.harness.web import send
 
 ROLES = "arn:aws:iam::000000000000:role/"
 

@@ -13,7 +13,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.processes import run, wait_for
-from integrations.harness.web import send
+
+from lib.harness.web import send
 
 PORTS = [7444, 7445, 7446]
 CA = "public-root.pem"

@@ -11,9 +11,10 @@ from unittest import mock
 
 from integrations.harness.cluster import audit, conclave
 from integrations.harness.processes import ok, refused, run, wait_for
-from integrations.harness.web import send
 from integrations.tests.support import xks
 from integrations.tests.support.xks import decode, deliver, encode, encrypt_body, outcome, with_facts
+
+from lib.harness.web import send
 
 REQUIREMENTS = []
 
