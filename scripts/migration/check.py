@@ -13,7 +13,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from migration.lab import DAY, FIXTURE, Json, Lab, b64, share_flags, wait_for
+from lib.harness.client import encode
+from migration.lab import DAY, FIXTURE, Json, Lab, share_flags, wait_for
 
 # The last use of a key points into the new audit log. Messages are for people.
 CHANGED_MEMBERS = {"CloudTrailEventId", "message", "Message"}
@@ -203,7 +204,7 @@ class Check:
     def enforces_access(self) -> None:
         call, key = self.lab.call, self.keys["restricted"]
         decrypt = next(it["request"] for it in self.old["uses"] if it["request"].get("KeyId") == key)
-        encrypt = {"KeyId": key, "Plaintext": b64(b"new"), "EncryptionContext": {"tenant": "7"}}
+        encrypt = {"KeyId": key, "Plaintext": encode(b"new"), "EncryptionContext": {"tenant": "7"}}
         for principal, operation, request, is_allowed in [
             ("app", "Decrypt", decrypt, True),
             ("app", "Encrypt", encrypt, False),
@@ -229,7 +230,7 @@ class Check:
             expect(response.get("__type") == "NotFoundException", response)
         kms("RevokeGrant", KeyId=key, GrantId=named)
         # A token of both formats is 1, the key's id and the grant's id. Only `app` may retire this grant.
-        token = {"GrantToken": b64(bytes.fromhex("01" + key.replace("-", "") + unnamed))}
+        token = {"GrantToken": encode(bytes.fromhex("01" + key.replace("-", "") + unnamed))}
         expect("__type" in self.lab.call("batch", "RetireGrant", token), "the grantee retires the grant")
         expect(self.lab.call("app", "RetireGrant", token) == {}, "the old token retires nothing")
         expect(kms("ListGrants", KeyId=key)["Grants"] == [], "a grant is left")

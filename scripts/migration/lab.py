@@ -1,6 +1,5 @@
 """Runs one binary's nodes and commands in a folder, under a clock that the script sets."""
 
-import base64
 import http.client
 import json
 import os
@@ -26,10 +25,6 @@ POLL_SECONDS = 0.05
 IGNORE_DATES = 0x200000
 
 Json = dict[str, Any]
-
-
-def b64(data: bytes) -> str:
-    return base64.b64encode(data).decode()
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:

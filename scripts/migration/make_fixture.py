@@ -14,7 +14,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from migration.lab import DAY, FIXTURE, HOST, Json, Lab, b64, share_flags, wait_for
+from lib.harness.client import encode
+from migration.lab import DAY, FIXTURE, HOST, Json, Lab, share_flags, wait_for
 
 NODES = ["n1", "n2", "n3"]
 ACCOUNT = "111122223333"
@@ -34,7 +35,7 @@ SPECS = {
     "KEY_AGREEMENT": NIST,
     "ENCAPSULATE_DECAPSULATE": ["ML_KEM_512", "ML_KEM_768", "ML_KEM_1024"],
 }
-MESSAGE = b64(b"written by commit b0f2417")
+MESSAGE = encode(b"written by commit b0f2417")
 CONTEXT = {"tenant": "7"}
 
 
@@ -115,7 +116,7 @@ class Maker:
         for algorithm in metadata.get("SigningAlgorithms", []):
             request = {"KeyId": key, "SigningAlgorithm": algorithm, "Message": MESSAGE}
             if "_PH_" in algorithm:
-                request |= {"MessageType": "DIGEST", "Message": b64(bytes(64))}
+                request |= {"MessageType": "DIGEST", "Message": encode(bytes(64))}
             self.uses.append(("Verify", request | {"Signature": kms("Sign", **request)["Signature"]}))
         for algorithm in metadata.get("MacAlgorithms", []):
             request = {"KeyId": key, "MacAlgorithm": algorithm, "Message": MESSAGE}

@@ -1,7 +1,6 @@
 """Sends the requests of a protocol, and turns the responses into facts."""
 
 import json
-from base64 import b64encode
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -46,10 +45,6 @@ class Calls:
                 if send_body(invalid).status == HTTPStatus.BAD_REQUEST:
                     self.note(name, f"request field {path}", "read")
         return body
-
-
-def encode(data: bytes) -> str:
-    return b64encode(data).decode()
 
 
 def _invalidate_each_field(request: Json) -> Iterator[tuple[str, Json]]:

@@ -3,8 +3,8 @@
 import json
 from dataclasses import dataclass, replace
 
-from compatibility.protocols.calls import Calls, encode
-from lib.harness.client import Json
+from compatibility.protocols.calls import Calls
+from lib.harness.client import Json, encode
 from lib.harness.web import Response, Server
 
 TEXT = encode(b"hello")

@@ -4,8 +4,8 @@ import json
 import uuid
 from dataclasses import replace
 
-from compatibility.protocols.calls import Calls, encode
-from lib.harness.client import Client, Json
+from compatibility.protocols.calls import Calls
+from lib.harness.client import Client, Json, encode
 from lib.harness.web import AccessKey, Response, Server
 
 CALLER = {

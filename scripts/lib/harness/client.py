@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from base64 import b64encode
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -75,3 +76,8 @@ def share_flags(folder: str, count: int = 3, digits: int = 1) -> str:
 def policy(*statements: Json) -> str:
     """An IAM policy whose statements apply to all resources."""
     return json.dumps({"Version": "2012-10-17", "Statement": [{"Resource": "*", **it} for it in statements]})
+
+
+def encode(data: bytes) -> str:
+    """Base64, as all JSON protocols carry bytes."""
+    return b64encode(data).decode()

@@ -3,10 +3,8 @@
 from collections.abc import Iterable
 from contextlib import closing
 
-from compatibility.protocols.calls import encode
-
 from lib.harness import web
-from lib.harness.client import Json
+from lib.harness.client import Json, encode
 from lib.harness.waiting import HarnessError, wait_for
 from year.clients.rights import Right
 from year.deployment.commands import insist

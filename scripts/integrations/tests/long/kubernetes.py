@@ -13,7 +13,8 @@ from integrations.harness import kubernetes
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.guide import Guide
 from integrations.harness.processes import REPOSITORY, Server, listens, ok, run, wait_for
-from integrations.harness.transit import encode
+
+from lib.harness.client import encode
 
 TOO_OLD = "kube-apiserver@1.31"
 NEEDS = [*kubernetes.PROGRAMS, TOO_OLD]

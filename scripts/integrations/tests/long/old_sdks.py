@@ -14,7 +14,8 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit, start_agent
 from integrations.harness.processes import REPOSITORY, ok, refused, run
-from integrations.harness.transit import encode
+
+from lib.harness.client import encode
 
 NEEDS = ["boto3-of-debian-12", "boto3-oldest"]
 OLD, OLDEST_THAT_WORKS = ({"PYTHONPATH": f"bin/{name}"} for name in NEEDS)

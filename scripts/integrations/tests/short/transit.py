@@ -6,8 +6,9 @@ from pathlib import Path
 import hvac
 from integrations.harness.cluster import Cluster, audit, restart_agent
 from integrations.harness.processes import ok, run, wait_for
-from integrations.harness.transit import encode, start_transit_agent
+from integrations.harness.transit import start_transit_agent
 
+from lib.harness.client import encode
 from lib.harness.web import send
 
 TEXT, OTHER = encode(b"hello"), encode(b"other")

@@ -7,8 +7,10 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.guide import Guide
 from integrations.harness.processes import ok, refused, run
-from integrations.harness.transit import encode, start_transit_agent, start_transit_server
+from integrations.harness.transit import start_transit_agent, start_transit_server
 from integrations.tests.support.transit_requests import OTHER, TEXT, damage
+
+from lib.harness.client import encode
 
 VERSIONS = [1, 2, 3]
 CIPHERS = ("aes256-gcm96", "aes128-gcm96", "chacha20-poly1305")

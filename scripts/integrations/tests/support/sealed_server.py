@@ -4,7 +4,8 @@ import json
 from pathlib import Path
 
 from integrations.harness.processes import Server, listens, refused, wait_for
-from integrations.harness.transit import Transit
+
+from lib.harness.transit import Transit
 
 PORT = 8200
 SECRET = {"password": "hunter2"}

@@ -4,8 +4,7 @@ import hashlib
 import json
 from base64 import b64decode
 
-from integrations.harness.transit import encode
-
+from lib.harness.client import encode
 from lib.harness.web import send
 
 TEXT, OTHER = encode(b"hello"), encode(b"other")

@@ -14,6 +14,7 @@ from botocore.credentials import Credentials
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.processes import run, wait_for
 
+from lib.harness.client import encode
 from lib.harness.web import send
 
 PORTS = [7444, 7445, 7446]
@@ -144,10 +145,6 @@ def with_facts(body, **facts):
 
 def integrity_value(fields):
     return encode(hashlib.sha256(b"".join(decode(fields.get(name, "")) for name in PARTS)).digest())
-
-
-def encode(data):
-    return base64.b64encode(data).decode()
 
 
 def decode(text):

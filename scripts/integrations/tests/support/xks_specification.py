@@ -12,8 +12,9 @@ from unittest import mock
 from integrations.harness.cluster import audit, conclave
 from integrations.harness.processes import ok, refused, run, wait_for
 from integrations.tests.support import xks
-from integrations.tests.support.xks import decode, deliver, encode, encrypt_body, outcome, with_facts
+from integrations.tests.support.xks import decode, deliver, encrypt_body, outcome, with_facts
 
+from lib.harness.client import encode
 from lib.harness.web import send
 
 REQUIREMENTS = []

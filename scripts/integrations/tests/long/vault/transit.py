@@ -9,9 +9,12 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit, conclave, start_agent
 from integrations.harness.guide import Guide
 from integrations.harness.processes import attempt, ok, refused, run, wait_for
-from integrations.harness.transit import Transit, encode, start_transit_agent
+from integrations.harness.transit import start_transit_agent
 from integrations.tests.support.cosign import VERIFY, sign_and_verify
 from integrations.tests.support.sealed_server import SealedServer
+
+from lib.harness.client import encode
+from lib.harness.transit import Transit
 
 NEEDS = ["bao", "cosign", "sops", "tofu"]
 WRONG_TOKEN = {"VAULT_TOKEN": "wrong"}
