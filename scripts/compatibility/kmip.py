@@ -1,6 +1,5 @@
 """The KMIP port of `conclave agent`."""
 
-import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -82,19 +81,8 @@ class Kmip:
     tls: ssl.SSLContext
 
     def send(self, request: bytes) -> Items:
-        host, _, port = self.address.rpartition(":")
-        with (
-            socket.create_connection((host, int(port)), DEADLINE_SECS) as plain,
-            self.tls.wrap_socket(plain, server_hostname=host) as connection,
-            connection.makefile("rb") as stream,
-        ):
-            connection.sendall(request)
-            header = stream.read(ttlv.HEADER_BYTES)
-            if not header:
-                raise GateError("the KMIP port has closed the connection")
-            message = header + stream.read(int.from_bytes(header[4:]))
         items: Items = {}
-        for path, value in _walk(message):
+        for path, value in _walk(ttlv.exchange(self.address, self.tls, request)):
             items.setdefault(path, []).append(value)
         return items
 

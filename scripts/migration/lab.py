@@ -5,14 +5,13 @@ import json
 import os
 import select
 import socket
-import ssl
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from lib.harness import processes, waiting
+from lib.harness import processes, tls, waiting
 from lib.harness.ports import listens
 
 FIXTURE = Path("crates/migrate/tests/format-1.tar.gz").absolute()
@@ -21,8 +20,6 @@ HOST = "127.0.91.1"
 DAY = 86_400
 WAIT_SECONDS = 60
 POLL_SECONDS = 0.05
-# OpenSSL's X509_V_FLAG_NO_CHECK_TIME: this script keeps the real clock.
-IGNORE_DATES = 0x200000
 
 Json = dict[str, Any]
 
@@ -109,10 +106,10 @@ class Lab:
         kept = self.connections.get((self.endpoint, principal))
         if kept and kept.sock and not select.select([kept.sock], [], [], 0)[0]:
             return kept
-        context, pki = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), self.folder / "pki"
-        context.verify_flags |= IGNORE_DATES
-        context.load_verify_locations(pki / "ca.pem")
-        context.load_cert_chain(pki / f"{principal}.pem", pki / f"{principal}.key")
+        pki = self.folder / "pki"
+        context = tls.client_context(pki / "ca.pem", pki / f"{principal}.pem", pki / f"{principal}.key")
+        # This script keeps the real clock.
+        context.verify_flags |= tls.VERIFY_WITHOUT_DATES
         port = self.ports[self.endpoint][0]
         connection = http.client.HTTPSConnection(HOST, port, context=context, timeout=WAIT_SECONDS)
         self.connections[self.endpoint, principal] = connection

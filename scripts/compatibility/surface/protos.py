@@ -11,7 +11,6 @@ from pathlib import Path
 
 from google.protobuf import descriptor_pb2 as pb
 
-from compatibility.report import GateError
 from compatibility.surface.facts import Facts, compare_facts
 from lib.harness import processes
 
@@ -26,9 +25,7 @@ def read_protos(root: Path) -> Facts:
     files = sorted(str(path.relative_to(root)) for path in root.rglob("*.proto"))
     with tempfile.TemporaryDirectory() as folder:
         out = Path(folder) / "descriptors"
-        outcome = processes.run([sys.executable, "-m", "grpc_tools.protoc", "-I.", f"-o{out}", *files], root)
-        if outcome.code != 0:
-            raise GateError(f"protoc failed with {outcome}")
+        processes.check_output([sys.executable, "-m", "grpc_tools.protoc", "-I.", f"-o{out}", *files], root)
         descriptors = pb.FileDescriptorSet.FromString(out.read_bytes())
     facts: Facts = {}
     for file in descriptors.file:

@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from lib.harness import processes, tools
-from lib.harness.waiting import HarnessError
 
 # Released fixtures contain the label and the names of the files.
 LABEL = "compat"
@@ -15,9 +14,7 @@ def create_token(node_folder: Path) -> None:
     (node_folder / "hsm/pin").touch(0o600)
     (node_folder / "hsm/pin").write_text(PIN)
     flags = f"--init-token --free --label {LABEL} --pin {PIN} --so-pin {PIN} --module".split()
-    outcome = processes.run([tools.softhsm_util(), *flags, tools.softhsm_module()], node_folder, configure(node_folder))
-    if outcome.code != 0:
-        raise HarnessError(f"softhsm2-util failed with {outcome}")
+    processes.check_output([tools.softhsm_util(), *flags, tools.softhsm_module()], node_folder, configure(node_folder))
 
 
 def configure(node_folder: Path) -> dict[str, str]:

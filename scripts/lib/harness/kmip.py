@@ -1,8 +1,12 @@
 """What a check of the agent's KMIP port needs if it has no KMIP client."""
 
+import ssl
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
+
+from lib.harness import tls
+from lib.harness.waiting import DEADLINE_SECS
 
 # The actions of the agent's principal on the parent.
 ACTIONS = [
@@ -57,6 +61,18 @@ class Item:
     tag: int
     type_code: int
     value: bytes
+
+
+def exchange(address: str, context: ssl.SSLContext, request: bytes, timeout_secs: float = DEADLINE_SECS) -> bytes:
+    """Sends a request on a new connection, and returns the whole response."""
+    with tls.connect(address, context, timeout_secs) as connection, connection.makefile("rb") as stream:
+        connection.sendall(request)
+        header = stream.read(HEADER_BYTES)
+        length = int.from_bytes(header[4:])
+        response = header + stream.read(length)
+    if len(response) < HEADER_BYTES + length:
+        raise ConnectionError("the agent has closed the connection")
+    return response
 
 
 def encode_create(*attributes: bytes) -> bytes:

@@ -37,6 +37,14 @@ def run(argv: Sequence[str | Path], cwd: Path, env: Mapping[str, str] | None = N
     return Outcome(process.returncode, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
 
+def check_output(argv: Sequence[str | Path], cwd: Path, env: Mapping[str, str] | None = None) -> str:
+    """Returns the standard output of a command that must succeed."""
+    outcome = run(argv, cwd, env)
+    if outcome.code != 0:
+        raise HarnessError(f"`{' '.join(map(str, argv))}` failed with {outcome}")
+    return outcome.stdout
+
+
 @contextmanager
 def start(
     argv: Sequence[str | Path], cwd: Path, env: Mapping[str, str] | None = None, log: IO[bytes] | None = None

@@ -3,7 +3,6 @@
 import hashlib
 import hmac
 import json
-import socket
 import ssl
 import time
 from collections.abc import Callable, Mapping
@@ -15,10 +14,8 @@ from urllib.parse import urlsplit
 
 from lib.harness.client import Client, Json
 from lib.harness.clock import REAL_TIME, Clock
+from lib.harness.tls import VERIFY_WITHOUT_DATES, connect
 from lib.harness.waiting import DEADLINE_SECS, wait_for
-
-# OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which Python has no name.
-VERIFY_WITHOUT_DATES = 0x200000
 
 
 @dataclass(frozen=True)
@@ -57,11 +54,7 @@ def tls_context(client: Client, with_certificate: bool = True) -> ssl.SSLContext
 
 def read_server_serial(client: Client) -> str:
     """The serial of the certificate that the first endpoint presents."""
-    host, _, port = client.addresses[0].rpartition(":")
-    with (
-        socket.create_connection((host, int(port)), DEADLINE_SECS) as connection,
-        tls_context(client).wrap_socket(connection, server_hostname=host) as secured,
-    ):
+    with connect(client.addresses[0], tls_context(client)) as secured:
         return str((secured.getpeercert() or {})["serialNumber"]).lower()
 
 

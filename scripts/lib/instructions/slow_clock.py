@@ -5,7 +5,6 @@ import time
 from pathlib import Path
 
 from lib.harness import processes
-from lib.harness.waiting import HarnessError
 
 # About the slowdown by callgrind.
 SLOWDOWN = 50
@@ -21,9 +20,7 @@ class SlowClock:
         self._file.write_bytes(struct.pack("qq", 0, 0))
         defines = [f"-DSLOWDOWN={SLOWDOWN}", f'-DSLOW_CLOCK_FILE="{self._file}"']
         source = Path(__file__).with_suffix(".c")
-        outcome = processes.run(["cc", "-O2", "-shared", "-fPIC", *defines, "-o", self.library, source], folder)
-        if outcome.code != 0:
-            raise HarnessError(f"cannot compile {source}: {outcome}")
+        processes.check_output(["cc", "-O2", "-shared", "-fPIC", *defines, "-o", self.library, source], folder)
 
     def begin(self) -> None:
         with self._file.open("r+b") as file:

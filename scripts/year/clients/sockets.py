@@ -1,10 +1,7 @@
 """The agent's binary protocols: Kubernetes KMS v2, PKCS#11 and KMIP."""
 
 import os
-import socket
-import ssl
-from collections.abc import Iterator
-from contextlib import chdir, contextmanager
+from contextlib import chdir
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
@@ -16,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from lib.harness import kmip
+from lib.harness import kmip, tls
 from lib.harness.waiting import HarnessError
 from year.clients.protocol import TIMEOUT_SECS, Ciphertext, RefusedError, UnavailableError
 from year.deployment import agent
@@ -87,8 +84,8 @@ class Kmip:
     """Creates a stored key for each plaintext and encrypts by itself, like a storage system."""
 
     def __init__(self, folder: Path) -> None:
-        self._tls = ssl.create_default_context(cafile=folder / f"{agent.KMIP_SERVER}.pem")
-        self._tls.load_cert_chain(folder / f"{agent.KMIP_CLIENT}.pem", folder / f"{agent.KMIP_CLIENT}.key")
+        client = folder / agent.KMIP_CLIENT
+        self._tls = tls.client_context(folder / f"{agent.KMIP_SERVER}.pem", f"{client}.pem", f"{client}.key")
 
     def encrypt(self, plaintext: bytes) -> Ciphertext:
         stored_key = self._call(kmip.encode_create())[kmip.UNIQUE_IDENTIFIER].decode()
@@ -107,26 +104,12 @@ class Kmip:
         return AESGCM(self._call(kmip.encode_get(stored_key))[kmip.KEY_MATERIAL])
 
     def _call(self, request: bytes) -> dict[int, bytes]:
-        with self._connect() as connection, connection.makefile("rb") as stream:
-            connection.sendall(request)
-            header = stream.read(kmip.HEADER_BYTES)
-            length = int.from_bytes(header[4:])
-            body = stream.read(length)
-        if len(header + body) < kmip.HEADER_BYTES + length:
-            raise UnavailableError("the agent has closed the connection")
-        values = dict(kmip.decode_values(body))
+        try:
+            response = kmip.exchange(agent.KMIP_ADDRESS, self._tls, request, ANSWER_SECS)
+        except OSError as error:
+            raise UnavailableError(repr(error)) from None
+        values = dict(kmip.decode_values(response))
         if any(values[kmip.RESULT_STATUS]):
             is_outage = int.from_bytes(values[kmip.RESULT_REASON]) == kmip.GENERAL_FAILURE
             raise (UnavailableError if is_outage else RefusedError)(values.get(kmip.RESULT_MESSAGE, b"").decode())
         return values
-
-    @contextmanager
-    def _connect(self) -> Iterator[ssl.SSLSocket]:
-        try:
-            with (
-                socket.create_connection((agent.KMIP_HOST, agent.KMIP_PORT), ANSWER_SECS) as plain,
-                self._tls.wrap_socket(plain, server_hostname=agent.KMIP_HOST) as connection,
-            ):
-                yield connection
-        except OSError as error:
-            raise UnavailableError(repr(error)) from None

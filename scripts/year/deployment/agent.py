@@ -7,15 +7,13 @@ from pathlib import Path
 
 from compatibility.serving import start_serving
 
-from lib.harness import processes
-from lib.harness.waiting import HarnessError
+from lib.harness import tls
 from year.deployment.domain import Domain
 
 PRINCIPAL = "agent"
 AWS_ADDRESS = "127.0.0.1:7480"
 TRANSIT_ADDRESS = "127.0.0.1:8200"
-KMIP_HOST = "127.0.0.1"
-KMIP_PORT = 5696
+KMIP_ADDRESS = "127.0.0.1:5696"
 # The default of the PKCS#11 library. The scenario has its own /run.
 PKCS11_SOCKET = Path("/run/conclave-agent/pkcs11.sock")
 KUBERNETES_SOCKET = PKCS11_SOCKET.with_name("kms.sock")
@@ -38,11 +36,11 @@ class Agent:
             --transit-listen {TRANSIT_ADDRESS} --transit-token-file {TOKEN_FILE}
             --kubernetes-socket {KUBERNETES_SOCKET} --kubernetes-key {keys["kubernetes"]}
             --pkcs11-socket {PKCS11_SOCKET} --pkcs11-key oaep
-            --kmip-listen {KMIP_HOST}:{KMIP_PORT} --kmip-key {keys["kmip"]} --kmip-client {KMIP_CLIENT}.pem
+            --kmip-listen {KMIP_ADDRESS} --kmip-key {keys["kmip"]} --kmip-client {KMIP_CLIENT}.pem
             --kmip-tls-cert {KMIP_SERVER}.pem --kmip-tls-key {KMIP_SERVER}.key"""
         PKCS11_SOCKET.parent.mkdir()
         for name in (KMIP_SERVER, KMIP_CLIENT):
-            _create_certificate(domain.folder, name)
+            tls.create_certificate(name, domain.folder)
 
     def start(self) -> None:
         client = self._domain.application(PRINCIPAL)
@@ -50,11 +48,3 @@ class Agent:
 
     def kill(self) -> None:
         self._process.close()
-
-
-def _create_certificate(folder: Path, name: str) -> None:
-    """Writes NAME.pem, which is self-signed, and NAME.key."""
-    key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
-    line = f"openssl req -x509 {key} -subj /CN={name} -addext subjectAltName=IP:{KMIP_HOST} -out {name}.pem"
-    if (outcome := processes.run(line.split(), folder)).code != 0:
-        raise HarnessError(f"openssl failed with {outcome}")

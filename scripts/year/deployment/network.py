@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lib.harness import processes
-from lib.harness.waiting import HarnessError, wait_for
+from lib.harness.waiting import wait_for
 
 SUBNET = "10.77.0"
 
@@ -20,10 +20,7 @@ class Host:
     launcher: tuple[str, ...] = ()
 
     def run(self, line: str) -> str:
-        outcome = processes.run([*self.launcher, *line.split()], Path("/"))
-        if outcome.code != 0:
-            raise HarnessError(f"`{line}` failed on {self.name} with {outcome}")
-        return outcome.stdout
+        return processes.check_output([*self.launcher, *line.split()], Path("/"))
 
 
 CLIENTS = Host("the host of the clients", f"{SUBNET}.1")

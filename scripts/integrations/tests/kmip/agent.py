@@ -1,19 +1,19 @@
 """An agent for KMIP, with the names and files of the guide."""
 
-import socket
 import ssl
 import sys
 from pathlib import Path
 
 from integrations.harness.cluster import conclave, start_agent
-from integrations.harness.processes import DEADLINE_SECS, run
 
-from lib.harness.kmip import ACTIONS, encode_get
+from lib.harness.kmip import ACTIONS, encode_get, exchange
+from lib.harness.tls import client_context, create_certificate
 
 PAGE = "docs/integrations/kmip.md"
 # The sections of the guide that all its clients need.
 SETUP = ("Create the parent and the principal", "Create the certificates", "Start the agent", "Create a stored key")
 PORT = 5696
+ADDRESS = f"127.0.0.1:{PORT}"
 PARENT = "alias/kmip"
 # The tag, the type and the length of two fields of a response.
 KEY_MATERIAL = bytes.fromhex("420043 08 00000020")
@@ -27,30 +27,18 @@ def start_kmip_agent(cluster, env=None):
     create_certificate("kmip-server")
     create_certificate("kmip-client")
     files = "--kmip-tls-cert kmip-server.pem --kmip-tls-key kmip-server.key --kmip-client kmip-client.pem"
-    start_agent(f"--kmip-listen 127.0.0.1:{PORT} --kmip-key {PARENT} {files}", PORT, principal | (env or {}))
+    start_agent(f"--kmip-listen {ADDRESS} --kmip-key {PARENT} {files}", PORT, principal | (env or {}))
     return principal
 
 
-def create_certificate(name):
-    """Writes NAME.pem, which is self-signed, and NAME.key."""
-    key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
-    run(f"openssl req -x509 {key} -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -out {name}.pem")
-
-
-def connect(client="kmip-client"):
-    """Returns a TLS socket to the agent, with the certificate of this name."""
-    tls = ssl.create_default_context(cafile="kmip-server.pem")
-    tls.load_cert_chain(f"{client}.pem", f"{client}.key")
-    return tls.wrap_socket(socket.create_connection(("127.0.0.1", PORT), DEADLINE_SECS), server_hostname="127.0.0.1")
+def tls_context(client: str = "kmip-client") -> ssl.SSLContext:
+    """Trusts the agent, and presents the certificate of this name."""
+    return client_context("kmip-server.pem", f"{client}.pem", f"{client}.key")
 
 
 def get(uid: str, client: str = "kmip-client") -> bytes | int:
     """Returns the bytes of an AES-256 key, or the result reason."""
-    with connect(client) as stream, stream.makefile("rb") as reader:
-        stream.sendall(encode_get(uid))
-        if not (header := reader.read(8)):
-            raise ConnectionError("the agent has closed the connection")
-        response = reader.read(int.from_bytes(header[4:]))
+    response = exchange(ADDRESS, tls_context(client), encode_get(uid))
     if KEY_MATERIAL in response:
         return response.partition(KEY_MATERIAL)[2][:32]
     return int.from_bytes(response.partition(RESULT_REASON)[2][:4])

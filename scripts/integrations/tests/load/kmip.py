@@ -10,7 +10,6 @@ import json
 import math
 import os
 import socket
-import ssl
 import statistics
 import struct
 import time
@@ -22,9 +21,10 @@ from pathlib import Path
 from integrations import sandbox
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.processes import DEADLINE_SECS
-from integrations.tests.kmip.agent import PARENT, PORT, start_kmip_agent
+from integrations.tests.kmip.agent import PARENT, PORT, start_kmip_agent, tls_context
 
 from lib.harness.kmip import encode_get
+from lib.harness.tls import client_context
 
 WARM_UP_SECS = 0.5
 BASELINE = "gRPC"
@@ -145,9 +145,9 @@ def main():
     principal = start_kmip_agent(cluster, {"CONCLAVE_ENDPOINTS": f"https://{leader.api}"})
     stored_key_id = conclave(f"stored-key create {PARENT}", principal)["stored_key_id"]
 
-    grpc_tls = create_tls(cluster.ca, principal["CONCLAVE_CLIENT_CERT"], principal["CONCLAVE_CLIENT_KEY"])
+    grpc_tls = client_context(cluster.ca, principal["CONCLAVE_CLIENT_CERT"], principal["CONCLAVE_CLIENT_KEY"])
     grpc_tls.set_alpn_protocols(["h2"])
-    kmip_tls = create_tls("kmip-server.pem", "kmip-client.pem", "kmip-client.key")
+    kmip_tls = tls_context()
     # The fields 1 and 2 of the protobuf message. The agent names the parent by its ARN too.
     message = b"\x0a" + with_length(conclave(f"key describe {PARENT}")["arn"]) + b"\x12" + with_length(stored_key_id)
     request = encode_get(stored_key_id)
@@ -205,13 +205,6 @@ def median_of(runs):
         statistics.median(run.p50_ms for run in runs),
         statistics.median(run.p99_ms for run in runs),
     )
-
-
-def create_tls(ca, certificate, key):
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.load_verify_locations(ca)
-    tls.load_cert_chain(certificate, key)
-    return tls
 
 
 def frame(frame_type, flags, stream, payload):

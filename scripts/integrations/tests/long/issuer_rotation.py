@@ -2,7 +2,6 @@
 
 import os
 import signal
-import ssl
 import threading
 import time
 from collections import Counter
@@ -13,7 +12,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlencode
-from urllib.request import urlopen
 
 import boto3
 from botocore.config import Config
@@ -24,6 +22,7 @@ from integrations.tests.console import browser
 from integrations.tests.long.console_team import ISSUER, URL, sign_in
 from integrations.tests.support.web_identity import ROLES, assume, error_of, read_token, share_flags, sign
 
+from lib.harness.tls import client_context
 from lib.harness.web import send
 
 NEEDS = [*browser.PROGRAMS, "oidc-provider"]
@@ -281,10 +280,8 @@ def doctor() -> str:
 
 
 def count_unknown_keys(cluster: Cluster, node: Node) -> int:
-    tls = ssl.create_default_context(cafile=cluster.ca)
-    tls.load_cert_chain(os.environ["CONCLAVE_CLIENT_CERT"], os.environ["CONCLAVE_CLIENT_KEY"])
-    with urlopen(f"https://{node.api}/metrics", context=tls) as response:
-        lines = response.read().decode().splitlines()
+    tls = client_context(cluster.ca, os.environ["CONCLAVE_CLIENT_CERT"], os.environ["CONCLAVE_CLIENT_KEY"])
+    lines = send("GET", f"https://{node.api}/metrics", ca=tls).text.splitlines()
     [series] = [line for line in lines if line.startswith("conclave_issuer_unknown_key_tokens_total")]
     name, count = series.split()
     assert name.endswith('{issuer="staff"}'), series

@@ -6,9 +6,7 @@ so the SDK looks up the same names as it would for AWS.
 
 import re
 import shlex
-import ssl
 import sys
-import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
@@ -16,6 +14,7 @@ from integrations.harness.cluster import Cluster, audit, start_agent
 from integrations.harness.processes import REPOSITORY, ok, refused, run
 
 from lib.harness.client import encode
+from lib.harness.tls import serve_https
 
 NEEDS = ["boto3-of-debian-12", "boto3-oldest"]
 OLD, OLDEST_THAT_WORKS = ({"PYTHONPATH": f"bin/{name}"} for name in NEEDS)
@@ -105,9 +104,5 @@ def start_stand_in():
     names = ",".join(f"DNS:{host}" for host in AWS_HOSTS)
     subject = f"-subj /CN=stand-in -addext subjectAltName={names}"
     run(f"openssl req -x509 -newkey rsa:2048 -noenc {subject} -keyout aws.key -out aws.pem")
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain("aws.pem", "aws.key")
-    server = HTTPServer(("127.0.0.1", 443), Handler)
-    server.socket = tls.wrap_socket(server.socket, server_side=True)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    serve_https(HTTPServer(("127.0.0.1", 443), Handler), "aws")
     return received

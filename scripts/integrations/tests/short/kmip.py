@@ -5,7 +5,9 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit, conclave, restart_agent
 from integrations.harness.processes import attempt, ok, refused, run
-from integrations.tests.kmip.agent import PARENT, PORT, create_certificate, get, start_kmip_agent
+from integrations.tests.kmip.agent import PARENT, PORT, get, start_kmip_agent
+
+from lib.harness.tls import create_certificate
 
 ITEM_NOT_FOUND = 0x01
 PERMISSION_DENIED = 0x0C

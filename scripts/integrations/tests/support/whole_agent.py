@@ -10,8 +10,9 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.processes import DEADLINE_SECS, attempt, listens, wait_for
-from integrations.tests.kmip.agent import PORT, create_certificate, get
+from integrations.tests.kmip.agent import PORT, get
 
+from lib.harness.tls import create_certificate
 from lib.harness.web import send
 
 CLIENTS = frozenset({"aws", "storage", "retired", "transit", "kubernetes", "pkcs11"})

@@ -3,8 +3,6 @@
 import base64
 import copy
 import http.server
-import ssl
-import threading
 import urllib.parse
 
 from chart import WORK, refusal, render, run, variants, wait_for
@@ -12,6 +10,8 @@ from domains import Client
 from kubernetes import as_stream, call
 from pods import HOST_ADDRESS, SEALING_HOST
 from short import base_values, create_pod, secret, tls_secret
+
+from lib.harness.tls import serve_https
 
 NAMESPACE = "strict"
 CREATE = f"kubectl create --namespace {NAMESPACE} --dry-run=server --validate=strict --warnings-as-errors -f -".split()
@@ -90,11 +90,7 @@ def start_mock_sts(access_key):
         def log_message(self, *_):
             pass
 
-    server = http.server.HTTPServer((HOST_ADDRESS, 8443), Handler)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(WORK / "root/pki/n4.pem", WORK / "root/pki/n4.key")
-    server.socket = context.wrap_socket(server.socket, server_side=True)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    serve_https(http.server.HTTPServer((HOST_ADDRESS, 8443), Handler), WORK / "root/pki/n4")
 
 
 def check_configurations(sealing, secrets):

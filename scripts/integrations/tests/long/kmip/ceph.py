@@ -9,8 +9,10 @@ from integrations.harness.cluster import Cluster, audit, conclave, start_agent
 from integrations.harness.guide import Guide
 from integrations.harness.processes import listens, ok, run, wait_for
 from integrations.tests.kmip import ceph
-from integrations.tests.kmip.agent import PAGE, PARENT, PORT, SETUP, create_certificate
+from integrations.tests.kmip.agent import PAGE, PARENT, PORT, SETUP
 from integrations.tests.support.backup_store import wait_until_saved
+
+from lib.harness.tls import create_certificate
 
 NEEDS = ["radosgw"]
 BUCKET = "reports"

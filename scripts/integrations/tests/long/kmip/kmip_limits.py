@@ -5,9 +5,10 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster
 from integrations.harness.processes import ok, wait_for
-from integrations.tests.kmip.agent import connect, start_kmip_agent
+from integrations.tests.kmip.agent import ADDRESS, start_kmip_agent, tls_context
 
 from lib.harness.kmip import encode_get
+from lib.harness.tls import connect
 
 CONNECTIONS_MAX = 256
 # The agent answers an empty id by itself.
@@ -17,16 +18,16 @@ REQUEST = encode_get("")
 def main() -> None:
     start_kmip_agent(Cluster("--nodes 1"))
     with ExitStack() as stack:
-        streams = [stack.enter_context(connect()) for _ in range(CONNECTIONS_MAX)]
+        streams = [stack.enter_context(connect(ADDRESS, tls_context())) for _ in range(CONNECTIONS_MAX)]
         assert all(map(is_answered, streams))
-        assert not is_answered(stack.enter_context(connect()))
+        assert not is_answered(stack.enter_context(connect(ADDRESS, tls_context())))
         wait_for_warning(f"the clients have {CONNECTIONS_MAX} open connections")
         ok(f"the agent serves {CONNECTIONS_MAX} connections, and refuses a further one with a warning")
 
         streams[0].sendall(REQUEST[:20])
         assert streams[0].recv(1) == b""
         wait_for_warning("it has stalled within a message")
-        wait_for("a free connection", lambda: is_answered(stack.enter_context(connect())))
+        wait_for("a free connection", lambda: is_answered(stack.enter_context(connect(ADDRESS, tls_context()))))
         assert is_answered(streams[1])
         ok("half a request loses its connection to another client, and an idle connection stays")
 
