@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from compatibility.report import GateError
-from compatibility.serving import start_serving
 from lib.harness import kmip as ttlv
 from lib.harness import web
 from lib.harness.client import Client, Json, policy
+from lib.harness.serving import start_serving
 from lib.harness.waiting import DEADLINE_SECS
 
 # Released fixtures contain the agent's principal and the alias of the parent.

@@ -6,10 +6,10 @@ from pathlib import Path
 from compatibility.protocols import kmip, kubernetes, pkcs11, sts, transit, xks
 from compatibility.protocols.calls import Calls
 from compatibility.report import Report
-from compatibility.serving import start_serving
 from compatibility.surface.facts import Facts
 from lib.harness import ports, web
 from lib.harness.dev import start_dev
+from lib.harness.serving import start_serving
 from lib.harness.web import Server
 
 

@@ -5,8 +5,8 @@ from urllib.parse import urlencode
 from xml.etree import ElementTree
 
 from compatibility.protocols.calls import Calls
-from compatibility.protocols.issuer import ISSUER_FLAGS, SUBJECT, Issuer
 from lib.harness.client import Client, Json, policy, share_flags
+from lib.harness.issuer import ISSUER_FLAGS, SUBJECT, Issuer
 from lib.harness.web import AccessKey, Response, Server
 
 SHARES = share_flags("dev/operator-shares", digits=2)

@@ -2,10 +2,10 @@
 
 from contextlib import ExitStack
 
-from compatibility.serving import start_serving
 from compatibility.session.recorder import MEASUREMENTS, Recorder, has_measurements
 from lib.harness.client import Json, share_flags
 from lib.harness.cluster import settled_status
+from lib.harness.serving import start_serving
 from lib.harness.waiting import wait_for
 
 SHARES = share_flags("dev/operator-shares", digits=2)

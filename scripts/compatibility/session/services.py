@@ -3,13 +3,13 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.protocols.issuer import ISSUER_FLAGS, SUBJECT, Issuer
-from compatibility.serving import start_serving
 from compatibility.session import accounts, stored_keys
 from compatibility.session.access import ALLOW_ACCOUNT, ALLOW_ENCRYPT
 from compatibility.session.recorder import Recorder
 from lib.harness.client import policy, share_flags
 from lib.harness.dev import start_dev
+from lib.harness.issuer import ISSUER_FLAGS, SUBJECT, Issuer
+from lib.harness.serving import start_serving
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 TRUST = f"app --issuer test --subject {SUBJECT} --claim team=a"

@@ -13,10 +13,10 @@ from urllib.parse import urlencode
 from xml.etree import ElementTree
 
 from compatibility.protocols import sts, xks
-from compatibility.protocols.issuer import Issuer
 
 from lib.harness import web
 from lib.harness.client import Json, encode
+from lib.harness.issuer import Issuer
 from lib.harness.web import AccessKey
 from year.clients.protocol import TIMEOUT_SECS, Ciphertext, RefusedError, UnavailableError
 

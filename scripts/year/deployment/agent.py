@@ -5,9 +5,8 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.serving import start_serving
-
 from lib.harness import tls
+from lib.harness.serving import start_serving
 from year.deployment.domain import Domain
 
 PRINCIPAL = "agent"

@@ -5,10 +5,9 @@ import re
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.protocols.issuer import ISSUER_FLAGS, Issuer
-
 from lib.harness import kmip
 from lib.harness.client import Client, Json, policy
+from lib.harness.issuer import ISSUER_FLAGS, Issuer
 from lib.harness.waiting import HarnessError, wait_for, wait_for_value
 from year.deployment import agent
 from year.deployment.commands import insist
