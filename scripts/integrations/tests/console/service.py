@@ -9,6 +9,8 @@ from integrations.harness.processes import Server, listens, ok, refused, run
 from integrations.tests.console.session import Session, start_console
 from integrations.tests.support.web_identity import Issuer, share_flags
 
+from lib.harness.issuer import ISSUER_FLAGS
+
 AGENT_PORT = 7480
 
 
@@ -21,7 +23,7 @@ def enable_issuing_ca(cluster: Cluster) -> None:
 
 def add_issuer(cluster: Cluster) -> None:
     Issuer()
-    run(f"conclave issuer add ci --url {Issuer.URL} --audience conclave --keys jwks.json {share_flags(cluster)}")
+    run(f"conclave issuer add ci {ISSUER_FLAGS} --keys jwks.json {share_flags(cluster)}")
 
 
 def in_shell(lines: str) -> str:

@@ -20,8 +20,9 @@ from integrations.harness.cluster import Cluster, Node, audit, conclave
 from integrations.harness.processes import Server, attempt, listens, ok, run, wait_for
 from integrations.tests.console import browser
 from integrations.tests.long.console_team import ISSUER, URL, sign_in
-from integrations.tests.support.web_identity import ROLES, assume, error_of, read_token, share_flags, sign
+from integrations.tests.support.web_identity import ROLES, assume, error_of, read_token, share_flags
 
+from lib.harness.issuer import sign
 from lib.harness.tls import client_context
 from lib.harness.web import send
 

@@ -11,7 +11,9 @@ from integrations.harness import kubernetes
 from integrations.harness.cluster import Cluster, audit
 from integrations.harness.guide import Guide
 from integrations.harness.processes import Server, ok, refused, run
-from integrations.tests.support.web_identity import ROLES, error_of, read_token, share_flags, sign
+from integrations.tests.support.web_identity import ROLES, error_of, read_token, share_flags
+
+from lib.harness.issuer import sign
 
 NEEDS = ["sops", *kubernetes.PROGRAMS]
 SUBJECT = "system:serviceaccount:shop:app"

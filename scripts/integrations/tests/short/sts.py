@@ -12,6 +12,7 @@ from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import attempt, ok, refused, run, wait_for
 from integrations.tests.support.web_identity import ROLES, Issuer, assume, error_of, share_flags
 
+from lib.harness.issuer import ISSUER_FLAGS, URL
 from lib.harness.web import send
 
 SUBJECT = "oidc/test/pod:a"
@@ -58,7 +59,7 @@ def register(cluster):
     write_policy("app.json", "kms:Encrypt", "kms:Decrypt", "kms:List*", "kms:Describe*", "conclave:*")
     run("conclave role create app --policy app.json")
     run("conclave key create --alias alias/a")
-    for change in [f"issuer add test --url {Issuer.URL} --audience conclave --keys jwks.json", f"role trust {TRUST}"]:
+    for change in [f"issuer add test {ISSUER_FLAGS} --keys jwks.json", f"role trust {TRUST}"]:
         refused(f"conclave {change} --share-file {cluster.shares[0]}", UNAPPROVED)
         run(f"conclave {change} --save-change change.json")
         approve = "conclave operator approve --identity-change change.json --share-file"
@@ -105,7 +106,7 @@ def check_causes(cluster, issuer):
         answer = response.body.decode()
         assert response.status == 400 and cause in answer and token not in answer, (cause, answer)
 
-    assert assume(cluster, issuer.token(iss=f"{Issuer.URL}/")) == "400 InvalidIdentityToken"
+    assert assume(cluster, issuer.token(iss=f"{URL}/")) == "400 InvalidIdentityToken"
     wait_for("the cause in the node's log", lambda: "differs from an issuer's URL" in read_logs())
     ok("a refusal names what is wrong with the request, and the node's log what is wrong with the token")
 
