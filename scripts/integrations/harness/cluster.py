@@ -28,6 +28,13 @@ class Node:
     def listens(self) -> bool:
         return listens(int(self.api.rpartition(":")[2]))
 
+    def start(self) -> Server:
+        """Starts the node, which stays sealed."""
+        server = Server(self.name, f"conclave server --config {self.config}")
+        self.pid = server.process.pid
+        server.wait_until(self.listens)
+        return server
+
 
 class Cluster:
     """A cluster in the folder `demo`, as in the guides. The lane's environment gets the principal with all roles."""
@@ -47,6 +54,8 @@ class Cluster:
             for node in json.loads((self.folder / "cluster.json").read_text())["nodes"]
         ]
         self.shares = sorted((self.folder / "operator-shares").iterdir())
+        # The flags with enough operator shares for any approval.
+        self.share_flags = " ".join(f"--share-file {file}" for file in self.shares[:3])
 
     def leader(self) -> Node:
         name = wait_for("a leader", lambda: _status().get("leader"))
@@ -63,11 +72,9 @@ class Cluster:
         if node.pid:
             self.kill(node)
         node.config.write_text(f"{node.config.read_text()}\n{sections}")
-        server = Server(node.name, f"conclave server --config {node.config}")
-        node.pid = server.process.pid
-        server.wait_until(node.listens)
+        server = node.start()
         endpoint = f"--endpoints https://{node.api}"
-        run(f"conclave operator unseal {endpoint} {' '.join(f'--share-file {file}' for file in self.shares[:3])}")
+        run(f"conclave operator unseal {endpoint} {self.share_flags}")
         server.wait_until(lambda: _status(endpoint).get("has_quorum"))
 
     def wipe_and_restore(self, location: str, backup: str) -> None:
@@ -76,12 +83,9 @@ class Cluster:
             self.kill(node)
             shutil.rmtree(node.config.parent / "data")
         node = self.nodes[0]
-        shares = " ".join(f"--share-file {file}" for file in self.shares[:3])
-        run(f"conclave backup restore {location} --backup {backup} --config {node.config} --yes {shares}")
-        server = Server(node.name, f"conclave server --config {node.config}")
-        node.pid = server.process.pid
-        server.wait_until(node.listens)
-        run(f"conclave recover finish --endpoints https://{node.api} {shares}")
+        run(f"conclave backup restore {location} --backup {backup} --config {node.config} --yes {self.share_flags}")
+        node.start()
+        run(f"conclave recover finish --endpoints https://{node.api} {self.share_flags}")
 
     def create_principal(self, name: str, *roles: str, statements: object = None) -> dict[str, str]:
         """Returns the variables to act as the principal. With `statements`, the principal gets a role of its name."""
@@ -91,8 +95,13 @@ class Cluster:
             roles += (name,)
         run(f"conclave pki issue client {name} --dir {self.folder}/pki --days 7")
         run(f"conclave principal create {name} {' '.join(f'--role {role}' for role in roles)}")
-        files = self.folder / "pki" / name
-        return {"CONCLAVE_CLIENT_CERT": f"{files}.pem", "CONCLAVE_CLIENT_KEY": f"{files}.key"}
+        return variables_of(name)
+
+
+def variables_of(principal: str) -> dict[str, str]:
+    """The variables to act as a principal of the lane's cluster."""
+    files = Path("demo/pki").resolve() / principal
+    return {"CONCLAVE_CLIENT_CERT": f"{files}.pem", "CONCLAVE_CLIENT_KEY": f"{files}.key"}
 
 
 def conclave(arguments: str, env: Variables | None = None) -> Any:

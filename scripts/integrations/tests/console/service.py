@@ -7,7 +7,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit
 from integrations.harness.processes import Server, listens, ok, refused, run
 from integrations.tests.console.session import Session, start_console
-from integrations.tests.support.web_identity import Issuer, share_flags
+from integrations.tests.support.web_identity import Issuer
 
 from lib.harness.issuer import ISSUER_FLAGS
 
@@ -18,12 +18,12 @@ def enable_issuing_ca(cluster: Cluster) -> None:
     run("conclave certificate ca request")
     run("conclave pki sign-ca --dir demo/pki --request issuing-ca.csr")
     terms = "--client-lifetime 1d --enrolment two-person"
-    run(f"conclave certificate ca enable --in issuing-ca.pem {terms} {share_flags(cluster)}")
+    run(f"conclave certificate ca enable --in issuing-ca.pem {terms} {cluster.share_flags}")
 
 
 def add_issuer(cluster: Cluster) -> None:
     Issuer()
-    run(f"conclave issuer add ci {ISSUER_FLAGS} --keys jwks.json {share_flags(cluster)}")
+    run(f"conclave issuer add ci {ISSUER_FLAGS} --keys jwks.json {cluster.share_flags}")
 
 
 def in_shell(lines: str) -> str:

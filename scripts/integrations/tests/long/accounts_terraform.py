@@ -4,9 +4,9 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from integrations.harness.cluster import Cluster, conclave, start_aws_agent
+from integrations.harness.cluster import Cluster, conclave, start_aws_agent, variables_of
 from integrations.harness.processes import ok, refused, run
-from integrations.tests.support.accounts import IDS, variables_of
+from integrations.tests.support.accounts import IDS
 
 NEEDS = ["terraform"]
 MODULE = """
@@ -58,12 +58,10 @@ output "arns" { value = module.app.arns }
 
 
 def main() -> None:
-    cluster = Cluster("--accounts a,b")
+    Cluster("--accounts a,b")
     Path("module").mkdir()
     Path("module/main.tf").write_text(MODULE)
-    agents = {
-        team: start_aws_agent(variables_of(cluster, f"{team}.ada"), port) for port, team in enumerate(IDS, start=7480)
-    }
+    agents = {team: start_aws_agent(variables_of(f"{team}.ada"), port) for port, team in enumerate(IDS, start=7480)}
 
     def terraform(team: str, arguments: str) -> str:
         return run(f"terraform -chdir={team} {arguments}", agents[team])
@@ -80,12 +78,12 @@ def main() -> None:
     for team, account in IDS.items():
         assert arns[team]["alias"] == f"arn:aws:kms:local:{account}:alias/app"
         assert arns[team]["key"].startswith(f"arn:aws:kms:local:{account}:key/")
-        application = variables_of(cluster, f"{team}.app")
+        application = variables_of(f"{team}.app")
         assert conclave("key describe alias/app", application)["arn"] == arns[team]["key"]
         terraform(team, "plan -detailed-exitcode")
     ok("alias/app names another key in each account, and a second plan is empty in both")
 
     terraform("a", "destroy -auto-approve")
-    refused("conclave key describe alias/app", "NotFoundException", variables_of(cluster, "a.app"))
+    refused("conclave key describe alias/app", "NotFoundException", variables_of("a.app"))
     terraform("b", "plan -detailed-exitcode")
     ok("a destroy in one account changes nothing in the other")

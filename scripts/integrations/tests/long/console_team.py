@@ -1,17 +1,15 @@
 """A team console over TLS, behind the OpenID provider `oidc-provider`."""
 
-import os
 from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit
-from integrations.harness.processes import Server, listens, ok, refused, run, wait_for
-from integrations.tests.console import browser, key_pages
+from integrations.harness.processes import ok, refused, run, wait_for
+from integrations.tests.console import browser, key_pages, team
+from integrations.tests.console.team import ISSUER, URL
 
 from lib.harness.web import send
 
 NEEDS = [*browser.PROGRAMS, "oidc-provider"]
-ISSUER = "https://127.0.0.1:9400"
-URL = "https://127.0.0.1:8443"
 SHOP_AUDITOR = "arn:aws:iam::111111111111:role/auditor"
 SHOP_OPERATOR = {"CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem", "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key"}
 CALL = "async ([name, body]) => (await import('/server.mjs')).call(name, body).catch((error) => error.message)"
@@ -60,34 +58,16 @@ def main():
 
 
 def start_servers(cluster):
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1"
-    run(f"{request} -subj /CN=ca -keyout web-ca.key -out web-ca.pem")
-    extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
-    run(f"{request} -subj /CN=web -keyout web.key -out web.pem -CA web-ca.pem -CAkey web-ca.key {extensions}")
-    Path("client-secret").touch(0o600)
-    Path("client-secret").write_text("a secret:with+signs%\n")
-    provider = Server("provider", f"node {Path(browser.__file__).with_name('provider.mjs')} {ISSUER} {URL}/callback")
-    provider.wait_until(lambda: listens(9400))
+    team.start_provider("provider.mjs", "a secret:with+signs%\n")
     Path("jwks.json").write_bytes(send("GET", f"{ISSUER}/jwks", ca="web-ca.pem").body)
-    shares = " ".join(f"--share-file {file}" for file in cluster.shares[:3])
-    run(f"conclave issuer add staff --url {ISSUER} --audience console --keys jwks.json {shares}")
+    run(f"conclave issuer add staff --url {ISSUER} --audience console --keys jwks.json {cluster.share_flags}")
     for subject, role in [("alice", "key-administrator"), ("bob", "auditor")]:
-        run(f"conclave role trust {role} --issuer staff --subject {subject} {shares}")
-    run(f"conclave role trust auditor --issuer staff --subject bob {shares}", SHOP_OPERATOR)
+        run(f"conclave role trust {role} --issuer staff --subject {subject} {cluster.share_flags}")
+    run(f"conclave role trust auditor --issuer staff --subject bob {cluster.share_flags}", SHOP_OPERATOR)
     run("conclave key create --alias orders", SHOP_OPERATOR)
-    env = {
-        "CONCLAVE_ENDPOINTS": os.environ["CONCLAVE_SIGV4_ENDPOINTS"],
-        "CONCLAVE_CLIENT_CERT": None,
-        "CONCLAVE_CLIENT_KEY": None,
-    }
-    command = (
-        f"conclave console --listen 127.0.0.1:8443 --public-url {URL} --tls-cert web.pem --tls-key web.key "
-        f"--oidc-issuer {ISSUER} --oidc-client-id console --oidc-client-secret-file client-secret "
-        f"--role key-administrator --role auditor --role {SHOP_AUDITOR}"
-    )
-    refused(command, "check the issuer, its CA", env)
-    console = Server("console", f"{command} --oidc-ca web-ca.pem", env)
-    console.wait_until(lambda: "listening" in console.output())
+    roles = f"--role key-administrator --role auditor --role {SHOP_AUDITOR}"
+    refused(f"{team.COMMAND} {roles}", "check the issuer, its CA", team.console_variables())
+    team.start_console(roles)
 
 
 def sign_in(tab, name, role):

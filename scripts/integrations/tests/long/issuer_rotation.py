@@ -17,10 +17,11 @@ import boto3
 from botocore.config import Config
 from cryptography.hazmat.primitives.asymmetric import ec
 from integrations.harness.cluster import Cluster, Node, audit, conclave
-from integrations.harness.processes import Server, attempt, listens, ok, run, wait_for
+from integrations.harness.processes import Server, attempt, ok, run, wait_for
 from integrations.tests.console import browser
-from integrations.tests.long.console_team import ISSUER, URL, sign_in
-from integrations.tests.support.web_identity import ROLES, assume, error_of, read_token, share_flags
+from integrations.tests.console.team import ISSUER, URL, start_console, start_provider
+from integrations.tests.long.console_team import sign_in
+from integrations.tests.support.web_identity import ROLES, act_as_pod, assume, error_of, read_token
 
 from lib.harness.issuer import sign
 from lib.harness.tls import client_context
@@ -44,9 +45,9 @@ RAFT = "[raft]\nheartbeat_ms = 1000\nelection_ms_min = 5000\nelection_ms_max = 7
 def main() -> None:
     cluster = Cluster("--sigv4", RAFT)
     began = time.monotonic()
-    provider = start_provider()
+    provider = start_provider("rotating_provider.mjs", SECRET)
     register(cluster)
-    start_console()
+    start_console("--role auditor")
     with browser.chromium() as open_tab:
         kms = check_rotations(cluster, provider, lambda: open_tab(URL, ignore_https_errors=True))
     fetches = [line for line in provider.output().splitlines() if line.startswith("fetch ")]
@@ -65,19 +66,6 @@ def main() -> None:
     check_fixed_keys(cluster, token)
 
 
-def start_provider() -> Server:
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1"
-    run(f"{request} -subj /CN=ca -keyout web-ca.key -out web-ca.pem")
-    extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
-    run(f"{request} -subj /CN=web -keyout web.key -out web.pem -CA web-ca.pem -CAkey web-ca.key {extensions}")
-    Path("client-secret").touch(0o600)
-    Path("client-secret").write_text(SECRET)
-    script = Path(browser.__file__).with_name("rotating_provider.mjs")
-    provider = Server("provider", f"node {script} {ISSUER} {URL}/callback")
-    provider.wait_until(lambda: listens(9400))
-    return provider
-
-
 def register(cluster: Cluster) -> None:
     run("conclave key create --alias alias/payments")
     run(f"conclave issuer add staff --url {ISSUER} --audience console {SOURCE} --save-change change.json")
@@ -87,22 +75,7 @@ def register(cluster: Cluster) -> None:
     Path("approvals").write_text("".join(it.stdout for it in approvals))
     run(f"conclave issuer add staff --url {ISSUER} --audience console {SOURCE} --approval approvals")
     for role, subject in [("key-user", "job"), ("auditor", "person-*")]:
-        run(f"conclave role trust {role} --issuer staff --subject {subject} {share_flags(cluster)}")
-
-
-def start_console() -> None:
-    env = {
-        "CONCLAVE_ENDPOINTS": os.environ["CONCLAVE_SIGV4_ENDPOINTS"],
-        "CONCLAVE_CLIENT_CERT": None,
-        "CONCLAVE_CLIENT_KEY": None,
-    }
-    command = (
-        f"conclave console --listen 127.0.0.1:8443 --public-url {URL} --tls-cert web.pem --tls-key web.key "
-        f"--oidc-issuer {ISSUER} --oidc-client-id console --oidc-client-secret-file client-secret "
-        "--oidc-ca web-ca.pem --role auditor"
-    )
-    console = Server("console", command, env)
-    console.wait_until(lambda: "listening" in console.output())
+        run(f"conclave role trust {role} --issuer staff --subject {subject} {cluster.share_flags}")
 
 
 def check_rotations(cluster: Cluster, provider: Server, open_console: Callable[[], Any]) -> Any:
@@ -160,9 +133,9 @@ def check_new_leader(cluster: Cluster, provider: Server) -> None:
 
 
 def check_wrong_ca(cluster: Cluster) -> None:
-    run(f"conclave issuer set-keys staff --keys-url {ISSUER}/jwks --keys-ca {cluster.ca} {share_flags(cluster)}")
+    run(f"conclave issuer set-keys staff --keys-url {ISSUER}/jwks --keys-ca {cluster.ca} {cluster.share_flags}")
     wait_for("the finding", lambda: "UnknownIssuer" in doctor())
-    run(f"conclave issuer set-keys staff {SOURCE} {share_flags(cluster)}")
+    run(f"conclave issuer set-keys staff {SOURCE} {cluster.share_flags}")
     wait_for("the end of the finding", lambda: "issuer-fetch-failing" not in doctor())
     ok("only the CA of the terms counts")
 
@@ -190,7 +163,7 @@ def check_stop(cluster: Cluster, token: str, kms: Any) -> None:
 
 
 def check_fixed_keys(cluster: Cluster, token: str) -> None:
-    run(f"conclave issuer set-keys staff --keys jwks.json {share_flags(cluster)}")
+    run(f"conclave issuer set-keys staff --keys jwks.json {cluster.share_flags}")
     wait_for("the end of the findings", lambda: '"issuer-' not in doctor())
     node = cluster.nodes[0]
     assert login_status(cluster, node, token) == "200 ok"
@@ -204,15 +177,7 @@ def check_fixed_keys(cluster: Cluster, token: str) -> None:
 def start_workload(cluster: Cluster) -> Any:
     """Returns a KMS client that has logged in by itself, as in a pod."""
     Path("token").write_text(new_token())
-    for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]:
-        del os.environ[name]
-    os.environ.update(
-        AWS_ROLE_ARN=ROLES + "key-user",
-        AWS_WEB_IDENTITY_TOKEN_FILE="token",
-        AWS_ENDPOINT_URL_STS=f"https://{cluster.nodes[1].sigv4}",
-        AWS_CA_BUNDLE=cluster.ca,
-        AWS_DEFAULT_REGION="local",
-    )
+    act_as_pod(cluster, "key-user")
     kms = client(cluster, "kms", cluster.nodes[2])
     encrypt(kms)
     return kms

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from integrations.harness import kubernetes
 from integrations.harness.cluster import Cluster, audit
 from integrations.harness.guide import Guide
-from integrations.harness.processes import Server, ok, refused, run
-from integrations.tests.support.web_identity import ROLES, error_of, read_token, share_flags
+from integrations.harness.processes import ok, refused, run
+from integrations.tests.support.web_identity import act_as_pod, error_of, read_token
 
 from lib.harness.issuer import sign
 
@@ -30,7 +30,8 @@ def main():
         guide.replace("kms.example.com:7443", cluster.nodes[0].sigv4)
         guide.follow("Register the issuer", "Let a service account take a role", "Use the role in a pod")
         guide.follow("Use the role on the command line", "Find a subject in the audit log")
-        set_variables(cluster)
+        act_as_pod(cluster, "shop")
+        os.environ.update(AWS_ENDPOINT_URL_KMS=f"https://{cluster.nodes[2].sigv4}", AWS_REGION="local")
         clients = check_clients(cluster)
         guide.follow("Follow the keys", "Use fixed keys")
         check_refusals(api)
@@ -41,20 +42,6 @@ def main():
         check_removal(cluster, clients)
         check_recovery(cluster)
         guide.follow()
-
-
-def set_variables(cluster):
-    for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]:
-        del os.environ[name]
-    os.environ.update(
-        AWS_ROLE_ARN=ROLES + "shop",
-        AWS_WEB_IDENTITY_TOKEN_FILE="token",
-        AWS_ENDPOINT_URL_STS=f"https://{cluster.nodes[1].sigv4}",
-        AWS_ENDPOINT_URL_KMS=f"https://{cluster.nodes[2].sigv4}",
-        AWS_CA_BUNDLE=cluster.ca,
-        AWS_REGION="local",
-        AWS_DEFAULT_REGION="local",
-    )
 
 
 def check_clients(cluster):
@@ -103,7 +90,7 @@ def check_removal(cluster, clients):
     for kms in clients:
         assert "the trust was removed" in error_of(kms.encrypt, **ENCRYPT)
     assert_sops_fails("AccessDenied")
-    run(f"conclave role trust {trust} {share_flags(cluster)}")
+    run(f"conclave role trust {trust} {cluster.share_flags}")
     assert "hunter2" in run(SOPS)
     assert "the trust was removed" in error_of(clients[0].encrypt, **ENCRYPT)
     ok("every node refuses the next call after the trust is removed; a new trust revives no credentials")
@@ -121,9 +108,9 @@ def check_recovery(cluster):
     for node in others:
         cluster.kill(node)
     (survivor.config.parent / "data").rename("old-data")
-    run(f"conclave recover begin --data-dir old-data --config {survivor.config} --yes {share_flags(cluster)}")
-    Server("survivor", f"conclave server --config {survivor.config}").wait_until(survivor.listens)
-    run(f"conclave recover finish --endpoints https://{survivor.api} {share_flags(cluster)}")
+    run(f"conclave recover begin --data-dir old-data --config {survivor.config} --yes {cluster.share_flags}")
+    survivor.start()
+    run(f"conclave recover finish --endpoints https://{survivor.api} {cluster.share_flags}")
     assert SUBJECT in run("conclave role show shop")
     assert "older than a recovery" in error_of(session.client("kms").encrypt, **ENCRYPT)
     assert "hunter2" in run(SOPS)

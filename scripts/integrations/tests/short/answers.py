@@ -89,9 +89,8 @@ def check_refusals(auditor, app):
 
 
 def check_report(cluster, auditor):
-    shares = " ".join(f"--share-file {file}" for file in cluster.shares[:3])
     run("conclave backup create --to backups")
-    drill = conclave(f"drill restore odd --from backups {shares}")
+    drill = conclave(f"drill restore odd --from backups {cluster.share_flags}")
     run("conclave audit export --out log.jsonl", auditor)
     first = conclave("report", auditor)
     second = conclave(f"report --history log.jsonl --expect {first['expect']}", auditor)

@@ -10,7 +10,7 @@ import boto3
 import grpc
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import attempt, ok, refused, run, wait_for
-from integrations.tests.support.web_identity import ROLES, Issuer, assume, error_of, share_flags
+from integrations.tests.support.web_identity import ROLES, Issuer, assume, error_of
 
 from lib.harness.issuer import ISSUER_FLAGS, URL
 from lib.harness.web import send
@@ -33,7 +33,7 @@ def main():
     check_strangers(cluster, issuer)
 
     narrow = "app --issuer test --subject pod:a"
-    run(f"conclave role trust {narrow} {share_flags(cluster)}")
+    run(f"conclave role trust {narrow} {cluster.share_flags}")
     removed = attempt(f"conclave role distrust {narrow}")
     assert removed.returncode == 0 and "still trusts pod:* of test" in removed.stderr, removed
     for wrong, cause in [
@@ -44,7 +44,7 @@ def main():
         assert "no such trust" in refused(f"conclave role distrust {wrong}", cause)
     assert conclave(f"role distrust {TRUST}")["overlapping_trusts"] == []
     assert "the trust was removed" in error_of(kms.list_keys)
-    run(f"conclave role trust {TRUST} {share_flags(cluster)}")
+    run(f"conclave role trust {TRUST} {cluster.share_flags}")
     for command in ["key list", "status", "audit list"]:
         refused(f"conclave {command}", "the trust was removed", session)
     ok("removing the trust stops the next call of each kind, and a new trust revives nothing")
@@ -120,7 +120,7 @@ def check_nested_claims(cluster, issuer):
     trust = "conclave role trust app --issuer test --subject ada --claim"
     saved = attempt(f"{trust} realm_access.roles=admin --max-duration 15m --save-change change.json")
     assert saved.returncode == 0 and "top-level" in saved.stderr and "SDKs" in saved.stderr, saved
-    run(f"{trust} /realm_access/roles=admin {share_flags(cluster)}")
+    run(f"{trust} /realm_access/roles=admin {cluster.share_flags}")
     assert assume(cluster, issuer.token(sub="ada", realm_access={"roles": ["admin"]}, oid="6f1c")) == "200 ok"
     assert "6f1c" in json.dumps(audit("--principal oidc/test/ada"))
     assert assume(cluster, issuer.token(sub="ada", realm_access={"roles": ["staff"]})) == "403 AccessDenied"
@@ -225,9 +225,9 @@ def check_policies(cluster, kms):
     refused("conclave apply -f files --yes --allow-breaking", "the role has trusts")
     attach = "conclave role attach-policy app --policy files/app.json --name more"
     refused(attach, UNAPPROVED)
-    run(f"{attach} {share_flags(cluster)}")
+    run(f"{attach} {cluster.share_flags}")
     assert len(kms.generate_random(NumberOfBytes=1)["Plaintext"]) == 1
-    run(f"conclave role detach-policy app more {share_flags(cluster)}")
+    run(f"conclave role detach-policy app more {cluster.share_flags}")
     assert "AccessDeniedException" in error_of(kms.generate_random, NumberOfBytes=1)
     ok("explain and replay know subjects, and the policies of a trusted role need k operators")
 

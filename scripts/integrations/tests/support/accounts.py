@@ -1,6 +1,5 @@
 """Two accounts share a key, and each side ends the access while clients use the key at all nodes."""
 
-import json
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -13,8 +12,10 @@ from typing import Any, Protocol
 
 import boto3
 from botocore.config import Config
-from integrations.harness.cluster import Cluster, Node
+from integrations.harness.cluster import Cluster, Node, variables_of
 from integrations.harness.processes import ok, run, wait_for
+
+from lib.harness import client
 
 # The accounts of `conclave dev --accounts a,b`. The key is in a, and the application in b.
 IDS = {"a": "111111111111", "b": "222222222222"}
@@ -44,16 +45,11 @@ class Boto3:
         return response["Plaintext"]
 
 
-def variables_of(cluster: Cluster, principal: str) -> dict[str, str]:
-    files = cluster.folder / "pki" / principal
-    return {"CONCLAVE_CLIENT_CERT": f"{files}.pem", "CONCLAVE_CLIENT_KEY": f"{files}.key"}
-
-
 class Caller:
     """A principal's client at one node, for one thread. It never retries, so it hides no refusal."""
 
     def __init__(self, cluster: Cluster, principal: str, node: Node) -> None:
-        config = Config(client_cert=tuple(variables_of(cluster, principal).values()), retries={"total_max_attempts": 1})
+        config = Config(client_cert=tuple(variables_of(principal).values()), retries={"total_max_attempts": 1})
         self.kms = boto3.client("kms", "local", endpoint_url=f"https://{node.api}", verify=cluster.ca, config=config)
         self.kms.meta.events.register("after-call", self._note_error)
         self._error: str | None = None
@@ -104,7 +100,7 @@ class SharedKey:
 
     def check_every_way(self) -> None:
         statement = {"Effect": "Allow", "Action": [f"kms:{it}" for it in [*OPERATIONS, "RetireGrant"]]}
-        Path("shared.json").write_text(_policy(statement | {"Resource": self.key}))
+        Path("shared.json").write_text(client.policy(statement | {"Resource": self.key}))
         name = f"shared-{self.key[-8:]}"
         self._as_lead_of_b(f"role create {name} --policy shared.json")
         role = Side(
@@ -193,19 +189,15 @@ class SharedKey:
         assert self.library.decrypt(kms, self.key, self.ciphertext) == PLAINTEXT
 
     def _as_lead_of_b(self, arguments: str) -> None:
-        run(f"conclave {arguments}", variables_of(self.cluster, "b.ada"))
+        run(f"conclave {arguments}", variables_of("b.ada"))
 
     def _put_policy(self, user: object) -> None:
         allow = {"Effect": "Allow", "Resource": "*"}
         statements = [allow | {"Principal": {"AWS": f"arn:aws:iam::{IDS['a']}:root"}, "Action": "kms:*"}]
         if user:
             statements.append(allow | {"Principal": user, "Action": [f"kms:{it}" for it in OPERATIONS]})
-        self.owner.put_key_policy(KeyId=self.key, Policy=_policy(*statements))
+        self.owner.put_key_policy(KeyId=self.key, Policy=client.policy(*statements))
 
     def _create_grant(self) -> None:
         parties = {"GranteePrincipal": APPLICATION, "RetiringPrincipal": APPLICATION}
         self.grant = self.owner.create_grant(KeyId=self.key, Operations=OPERATIONS, **parties)["GrantId"]
-
-
-def _policy(*statements: object) -> str:
-    return json.dumps({"Version": "2012-10-17", "Statement": statements})

@@ -2,12 +2,14 @@
 
 import base64
 import json
+import os
 from pathlib import Path
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
 from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from integrations.harness.cluster import Cluster
 
 from lib.harness.issuer import sign, valid_claims, write_key_set
 from lib.harness.web import send
@@ -36,10 +38,6 @@ class Issuer:
         return sign(self.keys[kid], {"alg": alg, "kid": kid}, valid_claims() | changes)
 
 
-def share_flags(cluster):
-    return " ".join(f"--share-file {file}" for file in cluster.shares[:3])
-
-
 def assume(cluster, token, more="", **changes):
     """Posts the form once. Returns the status with the code of an error."""
     form = {"Action": "AssumeRoleWithWebIdentity", "RoleArn": ROLES + "app", "RoleSessionName": "test"}
@@ -58,3 +56,16 @@ def error_of(call, **parameters):
     except ClientError as error:
         return str(error)
     raise AssertionError(f"{call.__name__} has succeeded")
+
+
+def act_as_pod(cluster: Cluster, role: str) -> None:
+    """From now on, AWS clients log in by themselves at the second node, with the file `token`."""
+    for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]:
+        del os.environ[name]
+    os.environ.update(
+        AWS_ROLE_ARN=ROLES + role,
+        AWS_WEB_IDENTITY_TOKEN_FILE="token",
+        AWS_ENDPOINT_URL_STS=f"https://{cluster.nodes[1].sigv4}",
+        AWS_CA_BUNDLE=cluster.ca,
+        AWS_DEFAULT_REGION="local",
+    )

@@ -7,6 +7,8 @@ import subprocess
 from chart import NODES, WORK, run, wait_for
 from pods import HOST_ADDRESS, SEALING_HOST, create_folder_in_memory
 
+from lib.harness.client import policy
+
 ACCOUNT = "123456789012"
 CONFIG = f"""data_dir = "data"
 cache_dir = "cache"
@@ -73,8 +75,7 @@ class SealingDomain:
             {"Principal": {"AWS": f"arn:aws:iam::{ACCOUNT}:user/seal-{node}"}, "Action": actions},
             {"Principal": {"AWS": f"arn:aws:iam::{ACCOUNT}:role/key-administrator"}, "NotAction": "kms:Decrypt"},
         ]
-        policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Resource": "*"} | s for s in statements]}
-        (self.folder / "policy.json").write_text(json.dumps(policy))
+        (self.folder / "policy.json").write_text(policy(*({"Effect": "Allow"} | it for it in statements)))
         self.administrator("key", "policy", "put", f"alias/seal-{node}", "--in", "policy.json")
 
 

@@ -9,7 +9,6 @@ from integrations.harness.processes import ok, run
 from integrations.tests.console import browser
 from integrations.tests.console.service import Service, add_issuer, enable_issuing_ca, sign_trust
 from integrations.tests.console.session import start_console
-from integrations.tests.support.web_identity import share_flags
 
 NEEDS = browser.PROGRAMS
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -279,7 +278,7 @@ def trust(tab, cluster):
     photograph(tab, "trust")
     sign_trust(cluster, read_lines(tab, card)[:3])
     assert [it["subject"] for it in conclave("role show loans")["trusts"]] == [subject]
-    run(f"conclave role trust loans --issuer ci --subject {shlex.quote(subject)} --claim team=a {share_flags(cluster)}")
+    run(f"conclave role trust loans --issuer ci --subject {shlex.quote(subject)} --claim team=a {cluster.share_flags}")
     tab.visit("access/service?name=loans")
     assert_markup_is_text(tab)
     tab.page.get_by_role("row").filter(has_text="team = a").get_by_role("button").click()

@@ -1,22 +1,23 @@
 """An agent of a further account signs with its own key, and with a key that another account shares."""
 
-import json
 from pathlib import Path
 
-from integrations.harness.cluster import Cluster, audit
+from integrations.harness.cluster import Cluster, audit, variables_of
 from integrations.harness.processes import ok, refused, run
 from integrations.tests.short.pkcs11 import DIGEST, ECDSA, sign_ecdsa
-from integrations.tests.support.accounts import IDS, variables_of
+from integrations.tests.support.accounts import IDS
 from integrations.tests.support.pkcs11 import SOCKET, create_keys, serve
 from integrations.tests.support.pkcs11_library import LIBRARY, Library, Result, Session, result_of
+
+from lib.harness.client import policy
 
 NEEDS = [LIBRARY]
 ACTIONS = ["kms:GetPublicKey", "kms:Sign"]
 
 
 def main() -> None:
-    cluster = Cluster("--accounts a,b")
-    owner, operator, application = (variables_of(cluster, name) for name in ("a.ada", "b.ada", "b.app"))
+    Cluster("--accounts a,b")
+    owner, operator, application = (variables_of(name) for name in ("a.ada", "b.ada", "b.app"))
     shared = create_keys("p384", env=owner)["p384"]
     create_keys("p256", env=operator)
     refused(f"conclave agent --check --pkcs11-socket {SOCKET} --pkcs11-key p384", "NotFoundException", application)
@@ -45,5 +46,5 @@ def main() -> None:
 
 
 def write_policy(*statements: object) -> str:
-    Path("policy.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": statements}))
+    Path("policy.json").write_text(policy(*statements))
     return "policy.json"
