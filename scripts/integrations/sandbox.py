@@ -12,7 +12,10 @@ import struct
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
+
+from integrations import counterparts
 
 LANE_SECS_MAX = 1800
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -54,8 +57,10 @@ def run(unshare: list[str], module: str, folder: Path, programs: dict[str, Path]
     subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, timeout=LANE_SECS_MAX, check=True)
 
 
-def run_benchmark(module: str, settings: dict[str, object], programs: dict[str, Path]) -> None:
+def run_benchmark(module: str, settings: dict[str, object], needs: Sequence[str] = ()) -> None:
     """Runs `module` like a lane, in a temporary folder with the file settings.json. Exits if it fails."""
+    programs = {name: counterparts.install(name, Path(os.environ["COUNTERPARTS"])) for name in needs}
+    programs["conclave"] = Path(os.environ["CONCLAVE_BIN"])
     unshare = find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
         Path(folder, "settings.json").write_text(json.dumps(settings))

@@ -17,7 +17,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-from integrations import counterparts, sandbox
+from integrations import sandbox
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.processes import refused
 from integrations.tests.console import browser
@@ -56,9 +56,7 @@ def launch():
     settings = vars(parser.parse_args())
     if settings["keys"] < 10 * QUIET_KEY_ENTRIES or settings["rounds"] < 1:
         parser.error(f"give at least {10 * QUIET_KEY_ENTRIES} keys, and one round")
-    programs = {name: counterparts.install(name, Path(os.environ["COUNTERPARTS"])) for name in browser.PROGRAMS}
-    programs["conclave"] = Path(os.environ["CONCLAVE_BIN"])
-    sandbox.run_benchmark(__spec__.name, settings, programs)
+    sandbox.run_benchmark(__spec__.name, settings, browser.PROGRAMS)
 
 
 def main():

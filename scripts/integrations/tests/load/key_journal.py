@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from integrations import counterparts, sandbox
+from integrations import sandbox
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.tests.support import backup_store
 from integrations.tests.support.backup_store import BackupStore, wait_until_saved
@@ -35,11 +35,7 @@ def launch() -> None:
     settings = vars(parser.parse_args())
     if not (1 <= settings["single"] <= 10_000 and 1 <= settings["burst"] <= 50_000 and 3 <= settings["rounds"] <= 20):
         parser.error("give 1 to 10000 single keys, a burst of 1 to 50000, and 3 to 20 rounds")
-    programs = {
-        "conclave": Path(os.environ["CONCLAVE_BIN"]),
-        "weed": counterparts.install("weed", Path(os.environ["COUNTERPARTS"])),
-    }
-    sandbox.run_benchmark(__spec__.name, settings, programs)
+    sandbox.run_benchmark(__spec__.name, settings, ["weed"])
 
 
 def main() -> None:

@@ -135,7 +135,7 @@ def launch():
     are_clients_valid = all(1 <= clients <= 128 for clients in settings.clients)
     if not (are_clients_valid and 1 <= settings.seconds <= 10 and 1 <= settings.rounds <= 10):
         parser.error("give 1 to 128 clients, 1 to 10 seconds, and 1 to 10 rounds")
-    sandbox.run_benchmark(__spec__.name, vars(settings), {"conclave": Path(os.environ["CONCLAVE_BIN"])})
+    sandbox.run_benchmark(__spec__.name, vars(settings))
 
 
 def main():

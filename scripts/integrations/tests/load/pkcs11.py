@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from integrations import counterparts, sandbox
+from integrations import sandbox
 from integrations.harness.cluster import Cluster, conclave
 from integrations.tests.support import pkcs11_library as p11
 from integrations.tests.support.pkcs11 import create_keys, serve
@@ -43,11 +43,7 @@ def launch() -> None:
     parser.add_argument("--seconds", type=int, default=2, choices=range(1, 6), metavar="1..5", help="of each run")
     parser.add_argument("--clients", type=int, default=16, choices=range(2, 257), metavar="2..256", help="besides 1")
     settings = vars(parser.parse_args())
-    programs = {
-        "conclave": Path(os.environ["CONCLAVE_BIN"]),
-        p11.LIBRARY: counterparts.install(p11.LIBRARY, Path(os.environ["COUNTERPARTS"])),
-    }
-    sandbox.run_benchmark(__spec__.name, settings, programs)
+    sandbox.run_benchmark(__spec__.name, settings, [p11.LIBRARY])
 
 
 def main() -> None:

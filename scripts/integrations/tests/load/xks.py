@@ -52,7 +52,7 @@ def launch():
     settings = parser.parse_args()
     if not (1 <= settings.seconds <= SECONDS_MAX and 2 <= settings.rate * settings.seconds <= CALLS_MAX):
         parser.error(f"a run has 1 to {SECONDS_MAX} seconds, and 2 to {CALLS_MAX} calls")
-    sandbox.run_benchmark(__spec__.name, vars(settings), {"conclave": Path(os.environ["CONCLAVE_BIN"])})
+    sandbox.run_benchmark(__spec__.name, vars(settings))
 
 
 def main():
