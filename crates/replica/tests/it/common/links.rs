@@ -17,6 +17,9 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 const SMALL_WRITE_BYTES_MAX: usize = 4_000;
+/// The length and the type of HTTP/2's ping frame, which even an idle connection sends.
+const PING_START: [u8; 4] = [0, 0, 8, 6];
+const PING_BYTES: usize = 17;
 
 /// The state of all links.
 #[derive(Default)]
@@ -29,7 +32,7 @@ pub struct Links {
     held: watch::Sender<BTreeSet<(u64, u64)>>,
     /// The one-way latency.
     delay: Mutex<Duration>,
-    /// Written bytes plus connection attempts, by sender and receiver.
+    /// Written bytes other than pings, plus connection attempts, by sender and receiver.
     sent: Mutex<BTreeMap<(u64, u64), u64>>,
     /// The caller and the callee of each connection, and the task that carries its bytes.
     connections: Mutex<Vec<(u64, u64, AbortHandle)>>,
@@ -215,7 +218,10 @@ impl AsyncWrite for Link {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::ConnectionReset)));
         }
         let written = Pin::new(&mut self.near).poll_write(cx, buf);
-        if let Poll::Ready(Ok(bytes)) = written {
+        let has_only_pings = buf.chunks(PING_BYTES).all(|frame| frame.starts_with(&PING_START));
+        if let Poll::Ready(Ok(bytes)) = written
+            && !has_only_pings
+        {
             self.links.note(self.from, self.to, bytes);
         }
         written
