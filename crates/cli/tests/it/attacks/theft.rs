@@ -14,9 +14,7 @@ use conclave_seal::{
 use prost::Message;
 
 use crate::harness::keys::key_and_ciphertext;
-use crate::harness::{
-    Cluster, LONG, json, run, run_with_input, spare_node, wait_for, with_each_seal,
-};
+use crate::harness::{Cluster, LONG, run, run_with_input, spare_node, wait_for, with_each_seal};
 
 /// The time to watch a stolen node, enough for many rounds of share requests.
 const OBSERVATION_TIME: Duration = Duration::from_secs(12);

@@ -126,6 +126,7 @@ impl Operation {
         }
     }
 
+    #[allow(dead_code, reason = "only the tests of the promises call it")]
     pub fn is_refused_as(&self, expected: &str) -> bool {
         matches!(&self.outcome, Outcome::Refused { name, .. } if name == expected)
     }

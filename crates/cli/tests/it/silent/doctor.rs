@@ -6,6 +6,7 @@ use conclave_faults::Disk;
 use conclave_prerequisites::has_programs;
 
 use crate::harness::faults::{self, tool};
+use crate::harness::keys::key;
 use crate::harness::observer::{Observer, doctor, problems, scrape};
 use crate::harness::{Cluster, LONG, run, wait_for};
 
