@@ -33,10 +33,15 @@ build_checks() {
 test_core() {
   have cargo || { echo "Rust is needed: install rustup, then run this again" >&2; exit 1; }
   have gcc || { echo "gcc is needed (Debian: apt-get install gcc libc6-dev), then run this again" >&2; exit 1; }
-  # Half of a cluster test's time is waiting. The policy simulator would install a package of npm.
   export AWS_EC2_METADATA_DISABLED=true CONCLAVE_FUZZ_PERCENT="${CONCLAVE_FUZZ_PERCENT:-10}"
-  checks_cargo test --workspace --test it --test promises --locked --profile checks \
-    --no-fail-fast -- --test-threads "$((2 * $(nproc) + 1))" --skip simulator::
+  local test=(checks_cargo test --workspace --locked --profile checks --no-fail-fast) status=0
+  # Half of a cluster test's time is waiting.
+  local threads=(--test-threads "$((2 * $(nproc) + 1))")
+  "${test[@]}" --test it --test promises --no-run
+  # The policy simulator would install a package of npm.
+  "${test[@]}" --test it -- "${threads[@]}" --skip simulator:: || status=1
+  "${test[@]}" --test promises -- "${threads[@]}" || status=1
+  return "$status"
 }
 
 # nextest ARGUMENT...: runs tests of that build.

@@ -12,7 +12,7 @@ if [[ "$*" == *checks* ]]; then
   [ -z "${{WARNS:-}}" ] || echo 'warning: `conclave-kms` (lib) generated 1 warning' >&2
 fi
 if [ "$1" = build ] && [ -n "${{USES_MAKE:-}}" ]; then make; fi
-if [[ "$*" == *promises\\ --locked* ]] && [ -n "${{USES_NPM:-}}" ]; then npm; fi
+if [[ "$*" == *--skip* ]] && [ -n "${{USES_NPM:-}}" ]; then npm; fi
 if [ "$1 $2" = "nextest run" ]; then
   mkdir -p target/nextest/default
   echo '<system-err>!! A test skips a part' >target/nextest/default/junit.xml
