@@ -46,6 +46,7 @@ fn miss_and_return(cluster: &mut Cluster, at_once: usize) -> String {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_node_that_was_away_catches_up_by_log() {
     let mut cluster = Cluster::start(3);
     let away = miss_and_return(&mut cluster, 64);

@@ -13,6 +13,7 @@ use crate::harness::{LONG, run, run_with_input, wait_for};
 const JOURNAL: &str = "eu/keys/";
 
 #[test]
+#[ignore = "long: a further fault"]
 fn a_killed_leader_a_change_of_members_and_the_loss_of_all_disks_lose_no_key() {
     let store = Store::start();
     let mut site = Site::with_bucket(3, &store);

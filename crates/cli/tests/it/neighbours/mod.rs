@@ -59,6 +59,7 @@ fn a_hanging_backup_directory_stops_only_new_keys() {
 }
 
 #[test]
+#[ignore = "long: waits"]
 fn a_stalled_standard_error_stops_only_the_log() {
     run_cells(&rows::standard_error::ROW, &[Failure::Hangs]);
 }

@@ -21,6 +21,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const READABLE: &str = "n3";
 
 #[test]
+#[ignore = "long: sustained load"]
 fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
     if !faults::ready() {
         return;

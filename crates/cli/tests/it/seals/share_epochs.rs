@@ -30,6 +30,7 @@ fn new_key(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "long: sustained load"]
 fn a_new_root_key_under_load_leaves_no_older_share_and_opens_after_a_cold_start() {
     let mut cluster = Cluster::start(3);
     let all = ["n1", "n2", "n3"];

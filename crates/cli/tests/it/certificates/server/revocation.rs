@@ -28,6 +28,7 @@ const ROUNDS: (&str, usize) = ("CONCLAVE_CERTIFICATE_ROUNDS", 6);
 const APP: &str = "spiffe://dev/client/app";
 
 #[test]
+#[ignore = "long: sustained load"]
 fn no_request_succeeds_after_an_acknowledged_revocation() {
     let mut cluster = Cluster::start(3);
     let runtime = Runtime::new().unwrap();

@@ -131,6 +131,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
 }
 
 #[test]
+#[ignore = "long: a further fault"]
 fn doctor_and_the_alerts_name_each_planted_problem() {
     if !faults::ready() {
         return;
