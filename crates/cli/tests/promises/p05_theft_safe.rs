@@ -5,7 +5,6 @@ use crate::harness::{Cluster, json, run_with_input, start_code_files};
 
 /// After the theft of a running node, each new share goes to a process whose start code the operator has read.
 #[test]
-#[ignore = "long: a further attack"]
 fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
     let mut cluster = Cluster::start(4);
     let (key, ciphertext) = key_and_ciphertext(&cluster);
