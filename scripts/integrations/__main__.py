@@ -29,6 +29,7 @@ def main() -> int:
     parser.add_argument(
         "--screens", type=Path, metavar="DIR", help="save screenshots; by default, of all lanes with a browser"
     )
+    parser.add_argument("--install", action="store_true", help="only install the Debian packages of the lanes")
     parser.add_argument("names", nargs="*", metavar="LANE", help="NAME, short/NAME or long/NAME; by default, all")
     arguments = parser.parse_args()
     tiers = ["short"] if arguments.short else ["short", "long"]
@@ -42,6 +43,10 @@ def main() -> int:
     elif arguments.screens:
         lanes = [lane for lane in lanes if "chromium" in needs_of(module_of(files[lane]))]
     lanes = select_shard(lanes)
+    if arguments.install:
+        for name in sorted({name for lane in lanes for name in needs_of(module_of(files[lane]))} & set(counterparts.DEBIAN)):
+            counterparts.install(name, Path(os.environ["COUNTERPARTS"]))
+        return 0
     binary = Path(os.environ["CONCLAVE_BIN"])
     if not binary.is_file():
         parser.error(f"{binary} does not exist; set CONCLAVE_BIN to a conclave binary")

@@ -187,6 +187,13 @@ require_commit() {
   return 1
 }
 
+# The machines of the guides are overlays of the root file system, which must not change beneath them. So nothing may
+# install a package while the stage `surroundings` runs.
+install_surroundings() {
+  scripts/integrations/run --install
+  { have rpmbuild && have skopeo; } || install_packages rpm skopeo
+}
+
 record_profile() {
   require_commit
   scripts/package --record "$candidate/conclave.profdata"

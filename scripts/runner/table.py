@@ -287,7 +287,7 @@ PREVIOUS_RELEASE = re.findall(r"^\| [\d.]+ \| `(\w+)` ", (ROOT / "docs/compatibi
 TEST_BUILDS = stage(
     "build",
     [
-        replace(setup("tools", "require_commit; install_tools"), is_repeated=True),
+        replace(setup("tools", "require_commit; install_tools; install_surroundings"), is_repeated=True),
         setup("tests", "build_with_rust_and_gcc"),
         setup("searches", "optimized_nextest --no-run"),
         setup("drivers", "build_drivers"),

@@ -16,6 +16,7 @@ fi
 {STAND_IN}
 """
 BUILDS = """
+install_surroundings() { :; }
 record_profile() { :; }
 build_packages() { install -D /dev/stdin "$CONCLAVE_BIN" <<<1; }
 build_next_version() { :; }
