@@ -260,10 +260,14 @@ async fn serve(
         let router = sigv4_routes(&node, Arc::clone(&service));
         serve_signed("SigV4 listener", socket, router, None, &node.listeners.sigv4)
     });
-    let xks = xks_listener.map(|socket| {
-        let certificate = Some(watch_xks_certificate(&node));
-        serve_signed("XKS listener", socket, xks_router(service), certificate, &node.listeners.xks)
-    });
+    let xks = match xks_listener {
+        Some(socket) => {
+            let certificate = Some(watch_xks_certificate(&node).await);
+            let router = xks_router(service);
+            Some(serve_signed("XKS listener", socket, router, certificate, &node.listeners.xks))
+        }
+        None => None,
+    };
     let api =
         tasks.listen("API listener", conclave_transport::serve(api_listener, api, stopped.clone()));
     let peers =

@@ -13,14 +13,17 @@ use crate::findings::FindingKind;
 use crate::node::Node;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The start waits this long for usable files, because the listener refuses connections without them.
+const FIRST_LOAD_WAIT: Duration = Duration::from_secs(1);
 const NO_CERTIFICATE: &str = "the listener has no usable certificate, and refuses all connections";
 
 /// Follows the files. `None` until they are usable; from then on, the last good certificate stays.
-pub(crate) fn watch_xks_certificate(
+pub(crate) async fn watch_xks_certificate(
     node: &Arc<Node>,
 ) -> watch::Receiver<Option<ServerCertificate>> {
-    let (active, watcher) = watch::channel(None);
+    let (active, mut watcher) = watch::channel(None);
     node.tasks.keep_running("XKS certificate", (Arc::clone(node), active), follow_files);
+    let _ = tokio::time::timeout(FIRST_LOAD_WAIT, watcher.changed()).await;
     watcher
 }
 
