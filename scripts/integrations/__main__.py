@@ -44,7 +44,8 @@ def main() -> int:
         lanes = [lane for lane in lanes if "chromium" in needs_of(module_of(files[lane]))]
     lanes = select_shard(lanes)
     if arguments.install:
-        for name in sorted({name for lane in lanes for name in needs_of(module_of(files[lane]))} & set(counterparts.DEBIAN)):
+        needs = {name for lane in lanes for name in needs_of(module_of(files[lane]))}
+        for name in sorted(needs & counterparts.DEBIAN.keys()):
             counterparts.install(name, Path(os.environ["COUNTERPARTS"]))
         return 0
     binary = Path(os.environ["CONCLAVE_BIN"])
