@@ -32,15 +32,8 @@ class ShortTier(CloneTest):
 
     def test_all_rows_run_and_nextest_has_its_closing_line(self) -> None:
         passed = [f"passed {check.name}\n" for check in table.SHORT]
-        self.expect(
-            "test --short",
-            0,
-            None,
-            re.escape(f"\n{SUMMARY}\n"),
-            "!! tests: A test skips a part",
-            *passed,
-            CI="true",
-        )
+        lines = [re.escape(f"\n{SUMMARY}\n"), "!! tests: A test skips a part", *passed]
+        self.expect("test --short", 0, None, *lines, CI="true")
 
     def test_each_failure_fails_the_run(self) -> None:
         failures = {
@@ -51,24 +44,13 @@ class ShortTier(CloneTest):
             "gate check": "releases",
         }
         for call, name in failures.items():
-            self.expect(
-                "test --short",
-                1,
-                None,
-                f"FAILED {name}\n",
-                "FAILED in total",
-                FAIL=call,
-            )
+            self.expect("test --short", 1, None, f"FAILED {name}\n", "FAILED in total", FAIL=call)
 
     def test_a_build_that_calls_make_fails(self) -> None:
-        self.expect(
-            "test --short", 1, None, "but called: make", "not run tests", USES_MAKE="1"
-        )
+        self.expect("test --short", 1, None, "but called: make", "not run tests", USES_MAKE="1")
 
     def test_the_readme_command_may_not_call_npm(self) -> None:
-        self.expect(
-            "test --short", 1, None, "but called: npm", "FAILED readme", USES_NPM="1"
-        )
+        self.expect("test --short", 1, None, "but called: npm", "FAILED readme", USES_NPM="1")
 
     def test_a_lint_fails_the_short_tier_but_not_the_readme_command(self) -> None:
         self.expect("test --short", 1, None, "passed readme", "FAILED build", WARNS="1")
