@@ -14,10 +14,10 @@ const MODULES: [&str; 4] = [
     "/usr/lib64/pkcs11/libsofthsm2.so",
 ];
 
-/// The path of SoftHSM's module. Without root, `scripts/test` unpacks SoftHSM into a prefix on the `PATH`.
+/// The path of SoftHSM's module. Without root, `.ci/run` unpacks SoftHSM into a prefix on the `PATH`.
 ///
 /// # Panics
-/// If SoftHSM is not installed. `scripts/test` installs SoftHSM.
+/// If SoftHSM is not installed. `.ci/run` installs SoftHSM.
 pub fn module() -> PathBuf {
     find_module().expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)")
 }

@@ -24,7 +24,7 @@ const SHUTDOWN: &[u8] = b"\x80\x01\0\0\0\x0c\0\0\x01\x45\0\0";
 const CLEAR_LOCKOUT: &[u8] =
     b"\x80\x02\0\0\0\x1b\0\0\x01\x39\x40\0\0\x0a\0\0\0\x09\x40\0\0\x09\0\0\0\0\0";
 
-/// The path of tpm2-pkcs11's module. Without root, `scripts/test` unpacks the module into a prefix
+/// The path of tpm2-pkcs11's module. Without root, `.ci/run` unpacks the module into a prefix
 /// on the `PATH`.
 ///
 /// # Panics
