@@ -24,6 +24,7 @@ def main() -> int:
     commands = parser.add_subparsers(dest="command", required=True)
     check = commands.add_parser("check", help="check the binary, protos, chart and crates against every release")
     check.add_argument("parts", nargs="*", metavar="PART", help=f"by default all of {', '.join(PARTS)}")
+    check.add_argument("--fixtures", metavar="RELEASE,...", help="open only the fixtures of these releases")
     add = commands.add_parser("add", help="freeze a release")
     add.add_argument("commit")
     add.add_argument("examples", nargs="*", type=Path, metavar="FILE", help="a Rust program, or values for the chart")
@@ -42,7 +43,7 @@ def main() -> int:
         if args.command == "add":
             summary = f"added the release {add_release(args.commit, args.examples, Path(name), report)}"
         else:
-            summary = _check(args.parts or PARTS, Path(name), report)
+            summary = _check(args.parts or PARTS, args.fixtures, Path(name), report)
     if report.breaks:
         report.print_breaks("BREAK" if args.command == "check" else "error:")
         print(f"gate {args.command} failed; see docs/testing.md", file=sys.stderr)
@@ -51,7 +52,7 @@ def main() -> int:
     return 0
 
 
-def _check(parts: Collection[str], folder: Path, report: Report) -> str:
+def _check(parts: Collection[str], fixtures: str | None, folder: Path, report: Report) -> str:
     target = Path(os.environ.get("CARGO_TARGET_DIR") or "target")
     binary = ROOT / (os.environ.get("CONCLAVE_BIN") or target / "checks/conclave")
     libraries = _locate_libraries(folder) if "program" in parts else []
@@ -60,10 +61,15 @@ def _check(parts: Collection[str], folder: Path, report: Report) -> str:
     releases = list_releases()
     if not releases:
         raise GateError(f"{RELEASES} has no release")
+    names = [release.name for release in releases]
+    opened = names if fixtures is None else fixtures.split(",")
+    if unknown := sorted(set(opened) - set(names)):
+        raise GateError(f"no release is named {', '.join(unknown)}; the releases are {', '.join(names)}")
+    closed = [name for name in names if name not in opened]
     candidate = Candidate(binary, ROOT / "proto", ROOT / (os.environ.get("CONCLAVE_CHART") or CHART), libraries)
     print(f"Checking {binary}: {', '.join(parts)}.", flush=True)
-    Check(candidate, releases, folder, report).run(parts)
-    return f"compatible with {', '.join(release.name for release in releases)}"
+    Check(candidate, releases, folder, report, closed).run(parts)
+    return f"compatible with {', '.join(names)}" + (f", without the fixtures of {', '.join(closed)}" if closed else "")
 
 
 def _locate_libraries(folder: Path) -> list[Path]:

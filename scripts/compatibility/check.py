@@ -41,6 +41,8 @@ class Check:
     releases: Sequence[Release]
     folder: Path
     report: Report
+    # The releases whose fixtures stay closed.
+    omitted_fixtures: Collection[str] = ()
 
     def run(self, parts: Collection[str]) -> None:
         """The parts often wait for nodes, so they run side by side."""
@@ -106,6 +108,8 @@ class Check:
 
     def _check_fixtures(self) -> None:
         for release in self.releases:
+            if release.name in self.omitted_fixtures:
+                continue
             part = f"{release.name} fixture"
             with self.report.guard(part):
                 open_fixture(self.candidate.binary, release.fixture, self.folder / release.name, part, self.report)

@@ -27,6 +27,11 @@ def setup(name: str, command: str, *needs: str, track: str = "") -> Check:
     return Check(name, command, needs=needs, uses_binary=False, is_required=True, track=track)
 
 
+def gate(*options: str) -> str:
+    check = " ".join(["scripts/compatibility/gate check", *options])
+    return every("scripts/compatibility/gate test", check, "scripts/migration/run check")
+
+
 # scripts/test.
 
 TOOLS = setup("tools", "install_tools")
@@ -41,12 +46,13 @@ SOURCES = every(
     "scripts/docs/figures check",
     "scripts/checks/lint-scripts",
     "scripts/checks/lint-console",
-    "python3 -m unittest discover --start-directory scripts/runner/tests --top-level-directory scripts",
     "scripts/docs/figures test",
     "scripts/year/run test",
 )
+RUNNER_TESTS = "python3 -m unittest discover --start-directory scripts/runner/tests --top-level-directory scripts"
 DOC_TESTS = "checks_cargo test --workspace --doc --locked --profile checks --quiet"
-GATE = every("scripts/compatibility/gate test", "scripts/compatibility/gate check", "scripts/migration/run check")
+# The first commit in the table of versions.
+PREVIOUS_RELEASE = re.findall(r"^\| [\d.]+ \| `(\w+)` ", (ROOT / "docs/compatibility.md").read_text(), re.MULTILINE)[0]
 # The tests that `test_core` of lib/test-build.sh leaves out.
 NOT_IN_README = "not (binary(=it) or binary(=promises)) or test(simulator::)"
 # The harness would take the earlier verdicts.
@@ -67,7 +73,8 @@ SHORT = [
         track="main",
     ),
     Check("integrations", "scripts/integrations/run --short", needs_root=True, track="main"),
-    Check("releases", GATE, track="side"),
+    # The oldest fixture lacks every later field, and the newest has every kind of record.
+    Check("releases", gate("--fixtures", f"822d0acf,{PREVIOUS_RELEASE}"), track="side"),
 ]
 
 # Both tiers. Each step has the machine alone, because unoptimized nodes miss their time limits beside other load.
@@ -78,6 +85,7 @@ STEPS = [
         "format, structure, links, rendered pages, and the linters for scripts and the console",
         uses_binary=False,
     ),
+    Check("runner", RUNNER_TESTS, "the runner behind this script", uses_binary=False),
     Check("doc-tests", DOC_TESTS, "the examples in doc comments", uses_binary=False),
     Check(
         "tests",
@@ -119,7 +127,7 @@ STEPS = [
         every("scripts/packaging/tests/payloads", "scripts/packaging/helm/test --short"),
         "the contents of the packages, and the Helm chart's manifests",
     ),
-    Check("releases", GATE, "the compatibility gate, and the migration from 0.1"),
+    Check("releases", gate(), "the compatibility gate, and the migration from 0.1"),
     Check("s3", "scripts/s3-backups", "backups in an S3 server"),
     Check(
         "systemd",
@@ -281,8 +289,6 @@ def run_in_turn(modules: Sequence[Module]) -> str:
 LARGE = [module for module in MODULES if module.sizes]
 TIMED = [module for module in MODULES if module.is_timed]
 OTHER_TESTS = f"not (test(/^neighbours::table::/) or {match_any([*LARGE, *TIMED, AWS, SIEM])})"
-# The first commit in the table of versions.
-PREVIOUS_RELEASE = re.findall(r"^\| [\d.]+ \| `(\w+)` ", (ROOT / "docs/compatibility.md").read_text(), re.MULTILINE)[0]
 
 TEST_BUILDS = stage(
     "build",
@@ -312,7 +318,7 @@ RELEASE = [
     *stage(
         "test",
         [
-            Check("sources", f"{step('book').command}; {SOURCES}", uses_binary=False),
+            Check("sources", f"{step('book').command}; {RUNNER_TESTS}; {SOURCES}", uses_binary=False),
             Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False),
             step("dependencies"),
             Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests both --filterset '{OTHER_TESTS}'"),

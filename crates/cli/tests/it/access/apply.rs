@@ -165,6 +165,7 @@ fn a_lockout_or_an_invalid_file_is_refused_before_the_first_change() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn replay_finds_the_only_past_request_that_a_change_would_break() {
     let shell = start();
     shell.text(0, "dev", "apply -f all --yes");

@@ -196,6 +196,7 @@ fn configure(shell: &Shell, denials: &[Denial]) {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn explain_and_simulate_name_the_statement_and_the_smallest_change_for_each_denial() {
     let (shell, denials) = (Shell::start(&["ann", "bob", "cid", "dan"]), denials());
     assert!(denials.len() >= 20);

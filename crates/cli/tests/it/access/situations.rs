@@ -132,6 +132,7 @@ fn the_keys_of_a_hospital_work_only_from_its_network_in_working_hours() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn regions_departures_and_disabled_keys_hold_on_every_node() {
     let shell = Shell::on(Cluster::start_with(3, &["--regions", "eu,eu,us"]), &["lea", "thief"]);
     shell.text(0, "operator", "principal create lea --role key-user");

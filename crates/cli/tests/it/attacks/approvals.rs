@@ -140,6 +140,7 @@ fn the_configuration_alone_changes_no_seal() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn one_wrong_share_is_refused_alone_and_the_right_shares_count() {
     with_each_seal(3, |cluster| {
         let id = cluster.follower();

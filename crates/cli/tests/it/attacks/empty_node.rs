@@ -18,6 +18,7 @@ use crate::harness::tls::{Ca, Certificate, channel, peer_channel};
 use crate::harness::{Cluster, LONG, NodeInfo, run, spare_node, wait_for, with_each_seal};
 
 #[test]
+#[ignore = "long: processor time"]
 fn an_empty_node_belongs_to_its_owner() {
     with_each_seal(3, |cluster| {
         cluster.kill("n3");

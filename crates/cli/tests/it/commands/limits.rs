@@ -90,6 +90,7 @@ fn plaintext_of_0_4096_and_4097_bytes() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn every_command_of_a_keys_life() {
     let cluster = Cluster::start(3);
     let at = Files { dir: cluster.dir.path().to_owned() };

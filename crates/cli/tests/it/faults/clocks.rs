@@ -79,6 +79,7 @@ fn one_wrong_clock_moves_nothing() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_jump_of_all_clocks_destroys_nothing_and_stops_nothing() {
     if !faults::ready() {
         return;

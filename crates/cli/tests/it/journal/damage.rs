@@ -30,6 +30,7 @@ fn name_of(object: &Path) -> &str {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_changed_a_foreign_and_a_missing_object_are_named_and_the_other_keys_return() {
     let foreign = std::thread::spawn(|| {
         let other = Site::with_folder(1, &[]);

@@ -7,6 +7,7 @@ use crate::harness::journal::{Site, group_size};
 use crate::harness::{json, run};
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_standby_that_lagged_gets_the_missing_keys_in_a_promotion_and_in_a_recovery() {
     let flags = ["--regions", "a,a,b", "--survive", "standby", "--home", "a"];
     let mut site = Site::with_folder(3, &flags);

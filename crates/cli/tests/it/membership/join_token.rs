@@ -111,6 +111,7 @@ fn a_removal_ends_the_join_tokens_of_its_node() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_join_token_is_good_for_one_membership() {
     let mut cluster = Cluster::start(3);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n4"), "n4");

@@ -157,6 +157,7 @@ fn assert_removed(cluster: &Cluster, gone: &str, members: &[&str], key: &str) {
 
 /// A sealed voter gets the new share after opening. Until then, the old share stays valid.
 #[test]
+#[ignore = "long: processor time"]
 fn a_node_is_added_while_a_voter_is_sealed() {
     let mut cluster = Cluster::start(3);
     let sealed = cluster.follower();

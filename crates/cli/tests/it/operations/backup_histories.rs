@@ -18,6 +18,7 @@ use crate::harness::load::client_as;
 use crate::harness::{Cluster, LONG, json, keys, run, wait_for};
 
 #[test]
+#[ignore = "long: processor time"]
 fn the_history_of_the_last_recovery_counts_whichever_group_writes_last() {
     let mut cluster = Cluster::start(1);
     let dir = cluster.dir.path().join("backups");

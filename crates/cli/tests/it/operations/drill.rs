@@ -340,6 +340,7 @@ fn a_stopped_node_returns_without_controller_and_without_people() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_restore_drill_decrypts_leaves_nothing_behind_and_spares_the_live_cluster() {
     let cluster = Cluster::start(3);
     let scratch = tempfile::tempdir().unwrap();

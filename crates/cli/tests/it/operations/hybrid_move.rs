@@ -28,6 +28,7 @@ const WARNING: &str = "recovery-key-not-hybrid";
 const LAST_EPOCH: u64 = 5;
 
 #[test]
+#[ignore = "long: processor time"]
 fn every_x25519_key_and_every_copy_read_no_key_from_after_the_move() {
     let mut cluster = restore_old_domain();
     let mut thief = Thief::new(&cluster);

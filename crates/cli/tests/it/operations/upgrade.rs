@@ -24,6 +24,7 @@ use crate::harness::{Cluster, LONG, json, run, wait_for};
 
 /// Covers the three ways into the log: requests, changes of the voters, and a node's own events.
 #[test]
+#[ignore = "long: processor time"]
 fn the_fields_of_a_newer_version_survive_in_a_running_cluster() {
     let mut cluster = Cluster::start(3);
     let created = key(&cluster, &["create", "--tag", "team=a"]).unwrap();

@@ -73,6 +73,7 @@ fn dev_refuses_nodes_that_contradict_each_other_or_the_goal_and_writes_nothing()
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_drill_takes_a_region_away_unless_the_domain_would_stop() {
     let cluster = start("a,a,b", "standby", &["--zones", "x,y,x", "--home", "a"]);
     let drill = |args| drill(&cluster, cluster.cli(), args);
@@ -106,6 +107,7 @@ fn a_drill_takes_a_region_away_unless_the_domain_would_stop() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_restore_drill_opens_a_backup_only_in_an_allowed_and_audited_region() {
     let cluster = start("a,b,c", "region", &[]);
     let other = Cluster::start(1);

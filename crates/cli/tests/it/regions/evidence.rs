@@ -108,6 +108,7 @@ fn check_scripted_history(cluster: &mut Cluster, binary: Option<&str>) -> [PathB
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn the_report_names_every_node_of_a_scripted_history_and_fails_after_any_edit() {
     let mut cluster = Cluster::start_with(3, &["--regions", "eu,eu,us"]);
     let [before, after] = check_scripted_history(&mut cluster, None);

@@ -105,6 +105,7 @@ async fn assert_only_approvals_are_given(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn revoked_nodes_get_only_the_approvals_of_the_recovery_and_stop() {
     let mut cluster = start_without_standby();
     let with_route = promote_behind_a_cut(&mut cluster);

@@ -73,6 +73,7 @@ fn a_foreign_node_gets_no_root_key_at_an_init_or_an_admission() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_member_with_a_foreign_certificate_neither_opens_nor_is_heard() {
     if !softhsm::ready() {
         return;

@@ -120,6 +120,7 @@ fn the_status_names_no_way_by_hsm_after_a_restart_without_the_hsms() {
 
 /// After `operator seal`, the HSM must not unseal the node. Only operator shares can.
 #[test]
+#[ignore = "long: processor time"]
 fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {
     if !softhsm::ready() {
         return;

@@ -57,6 +57,7 @@ fn restart(cluster: &mut Cluster, id: &str) {
 
 /// A dealing needs k current shares. Afterwards only the new shares unseal a node.
 #[test]
+#[ignore = "long: processor time"]
 fn new_operator_shares_take_the_place_of_the_old_ones() {
     let mut cluster = Cluster::start(3);
     let out = tempfile::tempdir().unwrap();

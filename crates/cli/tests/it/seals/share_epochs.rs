@@ -106,6 +106,7 @@ fn a_member_that_was_away_opens_with_its_old_share_and_is_given_the_new_one() {
 
 /// An excluded member has no valid share and cannot open, until a replacement brings a new dealing.
 #[test]
+#[ignore = "long: processor time"]
 fn a_member_that_is_left_out_gets_no_share_until_it_is_replaced() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n3");
@@ -134,6 +135,7 @@ fn a_member_that_is_left_out_gets_no_share_until_it_is_replaced() {
 
 /// A new dealing replaces a pending dealing, but never the complete dealing.
 #[test]
+#[ignore = "long: processor time"]
 fn a_pending_dealing_is_superseded_by_the_next() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n3");

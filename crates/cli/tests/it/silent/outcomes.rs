@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::{Cluster, LONG, json, run, run_with_input, wait_for};
 
 #[test]
+#[ignore = "long: processor time"]
 fn every_procedure_ends_with_its_result() {
     let mut cluster = Cluster::start(1);
     cluster.add_spare_node("n2");

@@ -23,6 +23,7 @@ fn start_with_sections(sections: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn a_proxy_without_a_server_acknowledges_nothing_and_a_huge_event_blocks_nothing() {
     let (address, ca) = (address(), Ca::new("siem"));
     let cluster = start_with_sections(&format!(

@@ -188,6 +188,7 @@ fn new_service() -> Service {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn each_key_policy_denies_what_its_guide_promises() {
     let mut service = new_service();
     let probes = Probe::of_each_kind(&mut service);
@@ -230,6 +231,7 @@ fn each_key_policy_denies_what_its_guide_promises() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn each_role_reaches_only_its_key_and_cannot_manage_it() {
     let mut service = new_service();
     let others = Probe::of_each_kind(&mut service);

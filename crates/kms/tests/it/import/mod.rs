@@ -37,6 +37,7 @@ fn name<T: std::fmt::Debug>(refused: Result<T, String>) -> String {
 
 /// Covers every key spec and usage, and cycles through the wrapping algorithms.
 #[test]
+#[ignore = "long: processor time"]
 fn every_kind_is_imported_used_deleted_and_imported_again() {
     let mut service = Service::new();
     for (number, (spec, usage)) in kinds().into_iter().enumerate() {

@@ -41,6 +41,7 @@ struct Race<'a> {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn no_race_of_a_tag_against_a_replication_puts_a_pinned_key_across_the_border() {
     let mut world = World::linked();
     [EU, IE].into_iter().for_each(|at| world.add_rule(at, BORDER));

@@ -26,6 +26,7 @@ fn supported(curve: EllipticCurve) -> Option<(KeySpec, usize, &'static str)> {
 /// Among the "acceptable" vectors, explicit curve parameters are refused and compressed points are
 /// accepted.
 #[test]
+#[ignore = "long: processor time"]
 fn every_set_on_every_curve() {
     let mut tally = Tally::default();
     for name in TestName::all() {

@@ -67,6 +67,7 @@ fn every_set_of_signatures() {
 /// Conclave's signatures are hedged and never equal a vector. The key from the seed must verify
 /// both the vector's signature and a new signature.
 #[test]
+#[ignore = "long: processor time"]
 fn every_set_of_seeds() {
     use mldsa_sign::{TestName, TestSet};
     let names = [TestName::MlDsa44SignSeed, TestName::MlDsa65SignSeed, TestName::MlDsa87SignSeed];

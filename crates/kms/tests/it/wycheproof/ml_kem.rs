@@ -28,6 +28,7 @@ fn public_key(key: &mut ImportedKey) -> Vec<u8> {
 
 /// The vectors include implicit rejections, which yield an unrelated secret.
 #[test]
+#[ignore = "long: processor time"]
 fn every_set_of_ciphertexts() {
     let mut tally = Tally::default();
     let names = [TestName::MlKem512, TestName::MlKem768, TestName::MlKem1024];

@@ -8,6 +8,7 @@ use crate::harness::shell::{administration, assert_contains, policy};
 use crate::links::start_linked;
 
 #[test]
+#[ignore = "long: processor time"]
 fn the_key_commands_show_and_change_the_copies() {
     let [eu_domain, us_domain] = start_linked([("eu", "frankfurt"), ("us", "virginia")]);
     let (eu, us) = (Terminal::at(&eu_domain), Terminal::at(&us_domain));

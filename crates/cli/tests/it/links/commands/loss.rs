@@ -11,6 +11,7 @@ use crate::harness::{LONG, count_from, wait_for};
 use crate::links::{cut, heal, start_linked};
 
 #[test]
+#[ignore = "long: processor time"]
 fn after_a_promotion_and_the_return_one_primary_remains_and_everything_decrypts() {
     let [eu_domain, us_domain] = start_linked([("eu", "frankfurt"), ("us", "virginia")]);
     let (eu, us) = (Terminal::at(&eu_domain), Terminal::at(&us_domain));

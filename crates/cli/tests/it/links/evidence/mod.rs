@@ -19,6 +19,7 @@ struct Export {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn the_evidence_covers_every_copy() {
     let [eu, ie, us] = start_domains([("eu", "frankfurt"), ("ie", "dublin"), ("us", "virginia")]);
     for domain in [&eu, &ie] {

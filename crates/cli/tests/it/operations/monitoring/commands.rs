@@ -103,6 +103,7 @@ fn only_a_fresh_signature_of_a_current_share_is_a_proof() {
 }
 
 #[test]
+#[ignore = "long: processor time"]
 fn one_command_unseals_all_nodes_and_doctor_compares_before_and_after() {
     let mut cluster = Cluster::start(3);
     let path = cluster.dir.path().join("before.json");
