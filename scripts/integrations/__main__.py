@@ -16,7 +16,6 @@ import time
 from pathlib import Path
 
 from integrations import counterparts, sandbox
-from lib.shard import select_shard
 
 TESTS = Path(__file__).parent / "tests"
 LOG_LINES_SHOWN = 12
@@ -42,7 +41,6 @@ def main() -> int:
         lanes = [lane for lane in lanes if any(has_name(lane, name) for name in arguments.names)]
     elif arguments.screens:
         lanes = [lane for lane in lanes if "chromium" in needs_of(module_of(files[lane]))]
-    lanes = select_shard(lanes)
     if arguments.install:
         needs = {name for lane in lanes for name in needs_of(module_of(files[lane]))}
         for name in sorted(needs & counterparts.DEBIAN.keys()):

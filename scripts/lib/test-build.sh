@@ -49,24 +49,6 @@ nextest() {
   checks_cargo nextest run --workspace --locked --cargo-profile checks "$@"
 }
 
-# resumed_nextest FILE FILTERSET ARGUMENT...: like nextest, but leaves out the tests that passed before an interruption.
-# FILE has the output until the run ends.
-resumed_nextest() {
-  local file="$1" filter="$2" status=0 name options=()
-  # After Ctrl-C, nextest exits by itself, so bash would go on and remove the file.
-  trap 'exit 130' INT
-  touch "$file"
-  while read -r name; do
-    filter+=" and not test(=$name)"
-    options=(--no-tests pass)
-  done < <(awk '/^ +PASS \[/ { print $NF }' "$file")
-  grep -aE '^( +PASS \[|!! )' "$file" || true
-  awk '/^ +(FAIL|TIMEOUT) \[/ { print "!! " $NF " had failed before an interruption." }' "$file"
-  nextest "${options[@]}" --color never --filterset "$filter" "${@:3}" 2>&1 | tee -a "$file" || status="$?"
-  rm "$file"
-  return "$status"
-}
-
 # Builds the programs that drive a given binary. Built together, they share their dependencies.
 build_drivers() {
   cargo build --release --locked --package conclave-jepsen --package conclave-compare --package conclave-echo

@@ -1,5 +1,8 @@
 """Migrates the fixture of commit b0f2417, and compares the new domain with the responses of the old cluster.
 
+The fixture is frozen. It has the disk of the last leader of three nodes that lived through 100 days, their throw-away
+certificates and operator shares, an audit export, and `probes.json`: requests with the responses of the old cluster.
+
 All processes run at the time at which the fixture was made, so its certificates and dates never pass by themselves.
 """
 

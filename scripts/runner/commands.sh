@@ -78,7 +78,7 @@ run_tests() {
   rm -f "$report"
   # Half of a cluster test's time is waiting, so there are two threads for each core, and one for the group `waiting`.
   nextest --profile "$profile" --run-ignored "${ignored[$1]}" \
-    --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" ${CONCLAVE_SHARD:+--partition "hash:$CONCLAVE_SHARD"} "${@:2}" 2>&1 | tee "${check_folder:?}/tests" || status=$?
+    --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" "${@:2}" 2>&1 | tee "${check_folder:?}/tests" || status=$?
   printf '\nThe ten slowest tests, in seconds:\n'
   sed -nE 's/^ +[A-Z-]+ \[ *([0-9.]+)s\] (\([^)]*\) )?/\1  /p' "$check_folder/tests" | sort -u | sort -rn | awk 'NR <= 10'
   # nextest hides the output of a test that passes, even if the test has skipped a part.
@@ -98,7 +98,7 @@ next_version() {
 
 # For scripts/soak.
 
-# Prints the directory for the histories and the progress of the binary under test.
+# Prints the directory for the histories of the binary under test.
 soak_folder() {
   local folder
   folder="$target/soak/$(sha256sum "$CONCLAVE_BIN" | cut -c -12)"
@@ -151,7 +151,7 @@ search() {
 
 # soak_tests FILTERSET [ARGUMENT...]: runs tests of the test build, whose nodes and commands are the binary under test.
 soak_tests() {
-  resumed_nextest "$(soak_folder)/${check_folder##*/}.unfinished" "$1" --profile soak --run-ignored all "${@:2}"
+  nextest --profile soak --run-ignored all --filterset "$@"
 }
 
 # ignored_tests MODULE: runs the tests of a module of crates/cli/tests/it that need a second build or a long time.

@@ -98,10 +98,3 @@ class Steps(CloneTest):
         self.expect("soak a", 0, "tools a")
         self.append("target/given", "two")
         self.expect("soak", 0, "tools a b")
-
-    def test_long_tests_resume_without_those_that_have_passed(self) -> None:
-        self.write_program(self.work / "bin/cargo", 'echo "arguments: $*"; eval "${CARGO:-}"')
-        resumed = "resumed_nextest $WORK/progress 'all()'"
-        (self.work / "progress").write_text("   PASS [ 1.0s] (1/3) it m::a\n   FAIL [ 1.0s] (2/3) it m::b\n")
-        self.expect("test --step a", 0, None, r"all\(\) and not test\(=m::a\)\n", "m::b had failed before", A=resumed)
-        self.expect("test --step a", 1, None, r"--filterset all\(\)\n", A=resumed, CARGO="false")

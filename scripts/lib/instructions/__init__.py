@@ -1,1 +1,0 @@
-"""Counts the instructions of an operation with callgrind, for scripts/benchmarks/instructions."""
