@@ -21,7 +21,9 @@ use crate::workload::{Clients, Procedure, Workload};
 
 /// The entries between two snapshots; consecutive seeds take turns. With few, a node often needs a snapshot after a
 /// fault. With the default of 20,000, no snapshot frees a follower that is stuck.
-const SNAPSHOT_ENTRIES: [u64; 3] = [20, 300, 20_000];
+const SNAPSHOT_ENTRIES: [u64; 3] = [10, 300, 20_000];
+/// A leader gives up on a request to a follower after 3 s.
+const SILENT_FAULT: Duration = Duration::from_secs(4);
 
 /// Runs a plan, and writes history, node logs and verdict into `dir`.
 ///
@@ -99,14 +101,28 @@ fn round(
     sleep(Duration::from_millis(rng.u64(..400)));
     let began_ns = now_ns();
     let proof = plan.fault.inject(cluster, rng).context("during the injection")?;
-    sleep(Duration::from_millis(rng.u64(300..4_000)));
+    let paused = if rng.bool() {
+        sleep(Duration::from_millis(rng.u64(300..4_000)));
+        None
+    } else {
+        // The load ends early, and the fault outlasts the requests between the nodes. So no later snapshot hides what
+        // these requests have left behind.
+        let end = Instant::now() + SILENT_FAULT;
+        sleep(Duration::from_millis(rng.u64(100..800)));
+        let paused = clients.pause();
+        sleep(end.saturating_duration_since(Instant::now()));
+        Some(paused)
+    };
     faults.push(Injection { began_ns, healed_ns: now_ns(), proof: proof.clone() });
     let mut recovered = cluster.heal();
     if let Some(procedure) = procedure {
         recovered = recovered.and_then(|()| procedure.finish(cluster));
     }
     recovered
-        .and_then(|()| check_without_load(cluster, clients).context("without load"))
+        .and_then(|()| {
+            let _paused = paused.unwrap_or_else(|| clients.pause());
+            check_without_load(cluster, clients).context("without load")
+        })
         .and_then(|()| clients.wait_for_progress())
         .context(format!("after \"{proof}\""))
 }
@@ -114,8 +130,13 @@ fn round(
 /// Checks that every member commits, and applies the whole log. Under load, the other members would answer for a stuck
 /// follower, and the next snapshot would free it.
 fn check_without_load(cluster: &Cluster, clients: &Clients) -> Result<()> {
-    let _paused = clients.pause();
+    // Repeated writes at a stuck follower would bring on that snapshot too.
+    wait_until_applied(cluster)?;
     clients.write_at_each_member(cluster)?;
+    wait_until_applied(cluster)
+}
+
+fn wait_until_applied(cluster: &Cluster) -> Result<()> {
     retry(|| {
         let nodes = cluster.status(0, false)?.nodes;
         let applied: Vec<_> = nodes.iter().map(|it| (&it.id, it.applied_index)).collect();

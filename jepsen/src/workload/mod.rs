@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use conclave_client::Client;
 use fastrand::Rng;
 use parking_lot::Mutex;
-use tokio::sync::{RwLock, RwLockWriteGuard};
+use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 use tokio::task::JoinSet;
 
 use self::aws::AwsClient;
@@ -56,6 +56,9 @@ struct Shared {
     /// Each client holds a read lock during a call, so the write lock pauses them all.
     calling: RwLock<()>,
     history: Mutex<Vec<Call>>,
+    /// The object of the last acknowledged change, and an operation that must see the change.
+    last_change: Mutex<Option<(usize, Op)>>,
+    changed: Notify,
 }
 
 impl Clients {
@@ -73,6 +76,9 @@ impl Clients {
             let aws = aws.map(|node| AwsClient::new(tls, cluster.nodes[node].api, CALL_TIMEOUT));
             let worker = Worker { aws, ..Worker::new(cluster, id, node, &shared)? };
             tasks.spawn(worker.run(workload, rng.fork()));
+        }
+        for node in 0..cluster.nodes.len() {
+            tasks.spawn(Worker::new(cluster, CLIENTS + 1 + node, Some(node), &shared)?.witness());
         }
         Ok(Self { shared, tasks })
     }
@@ -178,6 +184,27 @@ impl Worker {
             let (decrypt, ciphertext) = decryption.unzip();
             if self.call(object, decrypt.unwrap_or(op), ciphertext).await.is_err() {
                 tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            } else if let Some(observation) = observation_of(op) {
+                *shared.last_change.lock() = Some((object, observation));
+                shared.changed.notify_waiters();
+            }
+        }
+    }
+
+    /// Looks for a change as soon as another client has its acknowledgement. A follower lags for so short a time that
+    /// random calls would rarely meet its old records.
+    async fn witness(mut self) {
+        let shared = self.shared.clone();
+        while !shared.is_stopping.load(Relaxed) {
+            let period = Duration::from_nanos(PERIOD_NS);
+            if tokio::time::timeout(period, shared.changed.notified()).await.is_err() {
+                continue;
+            }
+            let _calling = shared.calling.read().await;
+            let change = *shared.last_change.lock();
+            if let Some((object, op)) = change {
+                // The history has the outcome.
+                let _ = self.call(object, op, None).await;
             }
         }
     }
@@ -214,5 +241,16 @@ impl Worker {
         object
             .call(&self.node.map(|node| pinned(&client, node)).unwrap_or(client), op, payload)
             .await
+    }
+}
+
+/// The operation whose result depends most on a moved alias, or on a right that was taken away.
+fn observation_of(change: Op) -> Option<Op> {
+    match change {
+        Op::MoveAlias { .. } => Some(Op::List),
+        Op::SetEnabled { enabled: false, .. } | Op::SetAccess { allowed: false } => {
+            Some(Op::Encrypt)
+        }
+        _ => None,
     }
 }
