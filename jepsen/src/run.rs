@@ -16,7 +16,7 @@ use crate::history::{self, AuditEntry, now_ns};
 use crate::judge::{Verdict, judge};
 use crate::plan::Plan;
 use crate::report::{Counts, Injection, Summary};
-use crate::system::{block_on, output, retry};
+use crate::system::{block_on, output, retry, retry_for};
 use crate::workload::{Clients, Procedure, Workload};
 
 /// The entries between two snapshots; consecutive seeds take turns. With few, a node often needs a snapshot after a
@@ -24,6 +24,8 @@ use crate::workload::{Clients, Procedure, Workload};
 const SNAPSHOT_ENTRIES: [u64; 3] = [10, 300, 20_000];
 /// A leader gives up on a request to a follower after 3 s.
 const SILENT_FAULT: Duration = Duration::from_secs(4);
+/// Far below the 45 s after which the nodes retire a replaced domain key, because they then take a snapshot.
+const CATCH_UP_MAX: Duration = Duration::from_secs(20);
 
 /// Runs a plan, and writes history, node logs and verdict into `dir`.
 ///
@@ -137,7 +139,7 @@ fn check_without_load(cluster: &Cluster, clients: &Clients) -> Result<()> {
 }
 
 fn wait_until_applied(cluster: &Cluster) -> Result<()> {
-    retry(|| {
+    retry_for(CATCH_UP_MAX, || {
         let nodes = cluster.status(0, false)?.nodes;
         let applied: Vec<_> = nodes.iter().map(|it| (&it.id, it.applied_index)).collect();
         ensure!(nodes.len() == cluster.members, "the domain has {} members", nodes.len());

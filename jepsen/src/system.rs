@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 pub(crate) use conclave_faults::output;
 
-/// Ends a wait that would never end. No verdict depends on a shorter time.
+/// Ends a wait that would never end.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 /// Set in the environment of the process inside the namespaces.
 const INSIDE: &str = "JEPSEN_IN_NAMESPACES";
@@ -39,12 +39,16 @@ pub(crate) fn shell(script: &str) -> Result<String> {
 ///
 /// # Errors
 /// The last error of `attempt`, after [`WAIT_MAX`].
-pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn retry<T>(attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    retry_for(WAIT_MAX, attempt)
+}
+
+pub(crate) fn retry_for<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match attempt() {
-            Err(_) if began.elapsed() < WAIT_MAX => std::thread::sleep(Duration::from_millis(25)),
-            result => return result.with_context(|| format!("still after {WAIT_MAX:?}")),
+            Err(_) if began.elapsed() < limit => std::thread::sleep(Duration::from_millis(25)),
+            result => return result.with_context(|| format!("still after {limit:?}")),
         }
     }
 }

@@ -228,7 +228,8 @@ MODULES = [
     Module("losses", "p01_durable", repetitions="CONCLAVE_JOURNAL_KILLS=20"),
     Module("disable", "p02_linearizable::disable", repetitions="CONCLAVE_DISABLE_ROUNDS=1000"),
     Module("revocation", "p02_linearizable::revocation", repetitions="CONCLAVE_REVOCATION_ROUNDS=1000"),
-    Module("certificates", "certificates::server::revocation", repetitions="CONCLAVE_CERTIFICATE_ROUNDS=200"),
+    # These rounds are a size: their refused certificates fill a node's table of refusals.
+    Module("certificates", "certificates::server::revocation", "CONCLAVE_CERTIFICATE_ROUNDS=200"),
     Module("growing", "membership::growing", repetitions="CONCLAVE_GROWTH_ROUNDS=100"),
 ]
 RENEWAL = "ignored_tests certificates::nodes::unattended"
