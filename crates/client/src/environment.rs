@@ -69,6 +69,12 @@ impl Client {
             }
         };
         if let Some(path) = var_os(RECOVERY_FILE) {
+            // As for a command, a mistake in a script must not turn this protection off.
+            if path.is_empty() {
+                return Err(EnvError(format!(
+                    "{RECOVERY_FILE} is empty; name a file, or unset it"
+                )));
+            }
             attach_recovery_file(&client, path.into(), domain)?;
         }
         Ok(client)
@@ -94,7 +100,10 @@ fn read_profile() -> Result<Option<Profile<String>>, EnvError> {
 
 fn read_endpoints() -> Result<Vec<Endpoint>, EnvError> {
     match variables::parse_endpoints(&read_text(ENDPOINTS).unwrap_or_default()) {
-        Ok(endpoints) if endpoints.is_empty() => Err(EnvError::new(variables::NO_SETTINGS)),
+        Ok(endpoints) if endpoints.is_empty() => Err(match optional_path(CA_CERT) {
+            Some(_) => EnvError(format!("no endpoints; set {ENDPOINTS}")),
+            None => EnvError::new(variables::NO_SETTINGS),
+        }),
         parsed => parsed.map_err(|error| EnvError(format!("{ENDPOINTS}: {error}"))),
     }
 }

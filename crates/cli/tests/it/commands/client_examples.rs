@@ -59,6 +59,7 @@ fn from_env_reads_the_variables_and_files_of_the_command_line() {
     let domain = &cluster.env()["CONCLAVE_DOMAIN_ID"];
 
     assert_fails(program().env_clear(), "`conclave dev");
+    assert_fails(program().env("CONCLAVE_ENDPOINTS", ","), "no endpoints; set CONCLAVE_ENDPOINTS");
     assert_fails(program().env("CONCLAVE_ENDPOINTS", "http://a:1"), "the scheme is not https");
     assert_fails(program().env("CONCLAVE_CLIENT_KEY", ""), "CONCLAVE_CLIENT_KEY is not set");
     assert_fails(program().env("CONCLAVE_CLIENT_KEY", "pki/absent.key"), "absent.key");
@@ -90,6 +91,7 @@ fn from_env_reads_the_variables_and_files_of_the_command_line() {
     run(program().env("CONCLAVE_RECOVERY_FILE", "recoveries"));
     assert!(path("recoveries").exists());
     assert_fails(program().env("CONCLAVE_RECOVERY_FILE", "env"), "is no recovery file");
+    assert_fails(program().env("CONCLAVE_RECOVERY_FILE", ""), "CONCLAVE_RECOVERY_FILE is empty");
 
     // A renewal has replaced the certificate, but not yet the key.
     fs::rename(path("pki/dev.key"), path("pki/dev.key.renewing")).unwrap();
