@@ -64,7 +64,7 @@ struct Shared {
 impl Clients {
     pub(crate) fn start(cluster: &Cluster, workload: Workload, rng: &mut Rng) -> Result<Self> {
         let admin = cluster.client(ADMIN)?;
-        block_on(admin.put_access_settings(turn_off_deletion_protection()))?;
+        block_on(turn_off_deletion_protection(&admin))?;
         let objects = (0..OBJECTS).map(|number| block_on(Object::create(cluster, &admin, number)));
         let shared =
             Arc::new(Shared { objects: objects.collect::<Result<_>>()?, ..Shared::default() });

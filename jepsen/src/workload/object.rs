@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result};
 use conclave_client::{Client, ClientError, Reply};
-use conclave_kms::access::Settings;
 use conclave_proto::v1;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -151,10 +150,11 @@ fn set_access(name: &str, allowed: bool) -> v1::SetPrincipalRolesRequest {
 }
 
 /// The model has no time, so a recent use must not prevent a deletion.
-pub(super) fn turn_off_deletion_protection() -> v1::PutAccessSettingsRequest {
-    let defaults = Settings::default().info().clone();
-    let settings = v1::AccessSettings { deletion_protection_days: 0, ..defaults };
-    v1::PutAccessSettingsRequest { settings: Some(settings) }
+pub(super) async fn turn_off_deletion_protection(admin: &Client) -> Result<()> {
+    let current = admin.get_access_settings(Default::default()).await?.value.settings;
+    let settings = current.map(|it| v1::AccessSettings { deletion_protection_days: 0, ..it });
+    admin.put_access_settings(v1::PutAccessSettingsRequest { settings }).await?;
+    Ok(())
 }
 
 /// Each plaintext is the number of its `Encrypt` call.
