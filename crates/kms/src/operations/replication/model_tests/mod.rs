@@ -5,6 +5,7 @@
 
 mod domain;
 mod invariants;
+mod steps;
 mod world;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use conclave_seeds::Seeds;
 
 use self::domain::Domain;
+use self::steps::FIRST_FOCUSED_SEED;
 use self::world::{Counts, World};
 use crate::model::replication::Bug;
 
@@ -25,7 +27,8 @@ const RARE_SEEDS: &[u64] = &[
 
 #[test]
 fn histories_keep_the_invariants_and_heal() {
-    let seeds = Seeds::from_env((0..60).chain(RARE_SEEDS.iter().copied()));
+    let usual = (0..40).chain(FIRST_FOCUSED_SEED..FIRST_FOCUSED_SEED + 40);
+    let seeds = Seeds::from_env(usual.chain(RARE_SEEDS.iter().copied()));
     let threads = std::thread::available_parallelism().unwrap().get();
     let run_share = || {
         let (domains, mut counts, mut failed) = (Domain::linked_three(), Counts::new(), Vec::new());

@@ -9,6 +9,7 @@ use conclave_store::{Kind, MemoryStore, View};
 
 use super::domain::{Committed, Domain, PLACES, START_MS};
 use super::invariants::{self, Ciphertext, StorageHistory};
+use super::steps::{self, Step};
 use crate::engine::request::Request;
 use crate::engine::response::TaskTicket;
 use crate::model::replication::{LinkPeer, LinkState};
@@ -42,6 +43,7 @@ pub(super) struct World {
     /// The domain that reaches no other domain.
     cut: Option<usize>,
     calls: Vec<Call>,
+    is_focused: bool,
     key: KeyId,
     storage_history: StorageHistory,
     ciphertexts: Vec<Ciphertext>,
@@ -66,6 +68,7 @@ impl World {
             backups,
             cut: None,
             calls: Vec::new(),
+            is_focused: steps::is_focused(seed),
             key,
             ciphertexts: Vec::new(),
             entropy: SeededEntropy::from_number(seed),
@@ -83,8 +86,14 @@ impl World {
             self.backups[0] = self.domains[0].store.clone();
             self.backups[to] = self.domains[to].store.clone();
         }
-        for _ in 0..STEPS {
-            self.take_step();
+        if self.is_focused {
+            self.take_focused_steps();
+        } else {
+            for _ in 0..STEPS {
+                let (at, other) = PAIRS[self.pick(PAIRS.len())];
+                let step = Step::weighted(|choices| self.pick(choices));
+                self.take_step(step, at, other);
+            }
         }
         self.heal();
         let ended = invariants::check_healed(
@@ -96,13 +105,27 @@ impl World {
         *self.counts.entry(ended.to_owned()).or_default() += 1;
     }
 
-    fn take_step(&mut self) {
+    /// One domain takes most of the steps, because most faults need several steps in one place.
+    fn take_focused_steps(&mut self) {
+        let count = 3 + self.pick(6);
+        let mut kinds = vec![Step::Drain];
+        kinds.extend((0..count).map(|_| Step::uniform(|choices| self.pick(choices))));
+        // The first domain begins as the primary.
+        let busiest = [0, 0, 1, 2][self.pick(4)];
+        for _ in 0..8 + self.pick(STEPS / 3) {
+            let at = if self.pick(3) > 0 { busiest } else { self.pick(3) };
+            let other = (at + 1 + self.pick(2)) % 3;
+            let step = kinds[self.pick(kinds.len())];
+            self.take_step(step, at, other);
+        }
+    }
+
+    fn take_step(&mut self, step: Step, at: usize, other: usize) {
         self.pass_time(1000);
-        let (at, other) = PAIRS[self.pick(PAIRS.len())];
         let (key_id, name) = (self.key.to_string(), PLACES[other].0.to_owned());
-        match self.pick(100) {
-            0..16 => self.start_tasks(at, other),
-            16..38 if !self.calls.is_empty() => {
+        match step {
+            Step::StartTasks => self.start_tasks(at, other),
+            Step::DeliverOne if !self.calls.is_empty() => {
                 let position = self.pick(self.calls.len());
                 let call = self.calls.swap_remove(position);
                 match self.pick(10) {
@@ -112,17 +135,17 @@ impl World {
                 }
                 self.deliver(call);
             }
-            16..42 => self.drain(),
-            42..48 => self.greet(at, other),
-            48..54 => self.encrypt(at),
-            54..62 => {
+            Step::DeliverOne | Step::Drain => self.drain(),
+            Step::Greet => self.greet(at, other),
+            Step::Encrypt => self.encrypt(at),
+            Step::Rotate => {
                 self.call(at, v1::RotateKeyOnDemandRequest { key_id });
                 self.encrypt(at);
             }
-            62..67 => self.replicate(at, other),
-            67..70 => self.make_primary(at, other),
-            70..72 => self.make_primary(at, at),
-            72..76 => {
+            Step::Replicate => self.replicate(at, other),
+            Step::HandOver => self.make_primary(at, other),
+            Step::Promote => self.make_primary(at, at),
+            Step::GiveUp => {
                 // The operators give up another domain, as the guide says.
                 self.call(at, self.domains[at].remove_link(&name));
                 self.make_primary(at, at);
@@ -133,38 +156,40 @@ impl World {
                 }
                 self.call(rotating, v1::RotateKeyOnDemandRequest { key_id });
             }
-            76..78 => self.call(at, v1::SuspendLinkRequest { name }),
-            78..83 => self.link_again(at, other),
-            83..85 => self.cut = self.cut.xor(Some(at)),
-            85..87 => self.backups[at] = self.domains[at].store.clone(),
-            87..90 => {
+            Step::SuspendLink => self.call(at, v1::SuspendLinkRequest { name }),
+            Step::LinkAgain => self.link_again(at, other),
+            Step::Cut => self.cut = self.cut.xor(Some(at)),
+            Step::BackUp => self.backups[at] = self.domains[at].store.clone(),
+            Step::Restore => {
                 self.note(format!("{}: restore", PLACES[at].0), "restore");
                 self.domains[at].restore(&self.backups[at]);
                 self.storage_history.forget_rotations(&self.domains[at]);
             }
-            90..93 => {
+            Step::Delete => {
                 let pending_window_in_days = Some(7);
                 self.call(at, v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days });
                 if self.pick(2) == 0 {
                     self.run_scheduler(8 * DAY_MS);
                 }
             }
-            93 => {
+            Step::CancelDeletion => {
                 self.call(at, v1::CancelKeyDeletionRequest { key_id: key_id.clone() });
                 self.call(at, v1::EnableKeyRequest { key_id });
             }
-            94..96 => {
+            Step::EnableRotation => {
                 let rotation_period_in_days = Some(90);
                 self.call(at, v1::EnableKeyRotationRequest { key_id, rotation_period_in_days });
             }
-            96..98 => self.run_scheduler(91 * DAY_MS),
-            98 => {
+            Step::PassQuarter => self.run_scheduler(91 * DAY_MS),
+            Step::Pin => {
                 let tags = vec![v1::Tag { tag_key: "eu".to_owned(), tag_value: String::new() }];
                 self.call(at, v1::TagResourceRequest { key_id, tags });
             }
             // A new rule pins a key that may be beyond the border already.
-            _ if at < 2 && self.pick(2) == 0 => self.call(at, self.domains[at].add_rule("late")),
-            _ => {}
+            Step::AddRule if at < 2 && self.pick(2) == 0 => {
+                self.call(at, self.domains[at].add_rule("late"))
+            }
+            Step::AddRule => {}
         }
     }
 
@@ -193,7 +218,7 @@ impl World {
 
     /// Completes all tasks that can complete, and leaves the delayed calls on their way.
     fn drain(&mut self) {
-        let delayed = std::mem::take(&mut self.calls);
+        let mut delayed = std::mem::take(&mut self.calls);
         let mut seen = BTreeSet::new();
         for round in 0.. {
             assert!(round < 40, "the tasks do not come to an end");
@@ -206,6 +231,9 @@ impl World {
                     self.start_tasks(at, other);
                 }
                 while let Some(call) = self.calls.pop() {
+                    if self.is_focused && self.pick(3) == 0 {
+                        delayed.push(call.clone());
+                    }
                     self.deliver(call);
                 }
             }
