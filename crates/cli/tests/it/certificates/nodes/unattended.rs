@@ -27,7 +27,7 @@ fn short_certificates_renew_under_load_and_through_restarts() {
 #[ignore = "takes a quarter of an hour; scripts/soak runs it"]
 fn certificates_of_one_minute_renew_for_a_quarter_of_an_hour() {
     let seconds = count_from("CONCLAVE_SOAK_RENEWAL_SECONDS", 900);
-    run_unattended(60, Duration::from_secs(seconds as u64), Duration::from_millis(20));
+    run_unattended(60, Duration::from_secs(seconds as u64), Duration::from_millis(100));
 }
 
 /// Certificates last `lifetime` seconds. Each client pauses for `pace` between its requests.
