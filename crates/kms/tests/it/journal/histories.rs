@@ -22,6 +22,8 @@ use crate::common::encrypt;
 use crate::import_helpers::{AES, ImportParams, create_key};
 
 const STEPS: usize = 120;
+/// An import is saved before its rotation, and again after its deletion.
+const RARE_SEED: u64 = 64_456_176;
 
 /// The ids of key material.
 type Materials = BTreeSet<Vec<u8>>;
@@ -43,6 +45,8 @@ struct History<'a> {
     written: Materials,
     /// The material that was generated or released under a lower mode.
     unprotected: Materials,
+    /// The imported material that somebody has deleted.
+    deleted: Materials,
     /// The keys that have encrypted since the last restore.
     used: BTreeSet<String>,
     ciphertexts: Vec<Ciphertext>,
@@ -55,7 +59,7 @@ struct History<'a> {
 
 #[test]
 fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
-    let seeds = Seeds::from_env(0..10);
+    let seeds = Seeds::from_env((0..10).chain([RARE_SEED]));
     let mut service = Service::with_journal("follow");
     let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
     let params = ImportParams::new(&mut service, &key, AES);
@@ -76,6 +80,7 @@ fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
             entries: Vec::new(),
             written: Materials::new(),
             unprotected: Materials::new(),
+            deleted: Materials::new(),
             used: BTreeSet::new(),
             ciphertexts: Vec::new(),
             delayed: Vec::new(),
@@ -203,7 +208,11 @@ impl History<'_> {
             let held = materials(&key);
             let marker = record_of(Kind::Unsaved, &id);
             let is_marked = self.service.store.digest(&marker).is_some();
-            let mut new = &held - &before.get(&id).map(materials).unwrap_or_default();
+            let held_before = before.get(&id).map(materials).unwrap_or_default();
+            if key.external {
+                self.deleted.extend(&held_before - &held);
+            }
+            let mut new = &held - &held_before;
             assert!(new.is_empty() || is_marked || mode == JournalMode::Off, "{id} is not marked");
             if mode == JournalMode::Off {
                 // The next start of the journal makes a backup due, which has this material.
@@ -317,6 +326,12 @@ impl History<'_> {
                 || key.external && key.pending.is_some()
             {
                 self.ciphertexts.retain(|ciphertext| ciphertext.key != id);
+            }
+            // After such a deletion, the key may also serve while one version awaits its import.
+            for version in key.backing_keys.iter().filter(|it| it.awaited) {
+                if self.deleted.contains(&version.id) {
+                    self.ciphertexts.retain(|ciphertext| ciphertext.material != version.id);
+                }
             }
             if let Some(current) = describe(self.service, &id).current_key_material_id {
                 let current = hex::decode(current).unwrap();
