@@ -176,11 +176,11 @@ class Search:
 
 SEARCHES = [
     Search("replicas", "replica", "^search::", 300),
-    Search("model", "kms", "::histories_keep_the_invariants", 360),
+    Search("model", "kms", "::histories_keep_the_invariants", 300),
     Search("journal-histories", "kms", "^journal::histories::no_history_loses", 120, "main"),
     Search("isolation", "kms", "^isolation::histories::no_request_of_one_account", 120, "side"),
-    Search("rights", "analysis", "real_requests", 120, "main"),
-    Search("lone-person", "kms", "^lone_person::.*(one_person_gets|account_gain_nothing)", 120, "side"),
+    Search("rights", "analysis", "real_requests", 180, "main"),
+    Search("lone-person", "kms", "^lone_person::.*(one_person_gets|account_gain_nothing)", 180, "side"),
 ]
 # The time of all searches, with the tracks side by side.
 SEARCH_SECONDS = sum(search.seconds for search in SEARCHES if search.track != "side")
@@ -229,7 +229,7 @@ MODULES = [
     Module("disable", "p02_linearizable::disable", repetitions="CONCLAVE_DISABLE_ROUNDS=1000"),
     Module("revocation", "p02_linearizable::revocation", repetitions="CONCLAVE_REVOCATION_ROUNDS=1000"),
     # These rounds are a size: their refused certificates fill a node's table of refusals.
-    Module("certificates", "certificates::server::revocation", "CONCLAVE_CERTIFICATE_ROUNDS=200"),
+    Module("certificates", "certificates::server::revocation", "CONCLAVE_CERTIFICATE_ROUNDS=80"),
     Module("growing", "membership::growing", repetitions="CONCLAVE_GROWTH_ROUNDS=100"),
 ]
 RENEWAL = "ignored_tests certificates::nodes::unattended"

@@ -23,7 +23,7 @@ use crate::harness::traffic::Traffic;
 use crate::harness::{Cluster, LONG, count_from, load};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
-/// The soak test uses 200.
+/// A release has more rounds than a node has room for refused credentials.
 const ROUNDS: (&str, usize) = ("CONCLAVE_CERTIFICATE_ROUNDS", 6);
 const APP: &str = "spiffe://dev/client/app";
 
@@ -38,8 +38,11 @@ fn no_request_succeeds_after_an_acknowledged_revocation() {
 
     let traffic = Traffic::start(&cluster, &key, &NODES, 3);
     let (rounds, mut racing) = (count_from(ROUNDS.0, ROUNDS.1), 0);
+    let mut revoked = Vec::new();
     for round in 0..rounds {
-        racing += runtime.block_on(revoke_under_load(&cluster, &key, round));
+        let (certificate, calls) = runtime.block_on(revoke_under_load(&cluster, &key, round));
+        revoked.push(certificate);
+        racing += calls;
     }
     let other = traffic.stop();
     eprintln!("{rounds} rounds, {racing} calls during a revocation, {} other calls", other.done);
@@ -50,13 +53,19 @@ fn no_request_succeeds_after_an_acknowledged_revocation() {
     );
 
     runtime.block_on(streams_end(&cluster));
+    // A node forgets a refusal after a minute, so slow rounds alone would not fill its table.
+    runtime.block_on(async {
+        for certificate in &revoked {
+            assert_refused_everywhere(&cluster, certificate, "/healthz").await;
+        }
+    });
     revoke_a_node(&mut cluster, &runtime);
 }
 
 /// Gives the principal a new certificate, and revokes it while Encrypt and status run on open
 /// connections to every node. In every second round, the callers use a renewed certificate. Returns
-/// the number of calls that overlapped the revocation.
-async fn revoke_under_load(cluster: &Cluster, key: &str, round: usize) -> usize {
+/// their certificate, and the number of calls that overlapped the revocation.
+async fn revoke_under_load(cluster: &Cluster, key: &str, round: usize) -> (Certificate, usize) {
     let ca = Ca::of(&cluster.pki());
     let first = ca.issue(APP);
     let used = match round % 2 {
@@ -82,14 +91,19 @@ async fn revoke_under_load(cluster: &Cluster, key: &str, round: usize) -> usize 
     assert_eq!(revoked.unconfirmed_nodes, [""; 0]);
     assert!(revoked.revoked_serials.iter().any(|serial| serial == identity(&used).serial()));
 
-    for node in &cluster.nodes {
-        for path in ["/metrics", "/healthz", "/readyz"] {
-            let response = get(&node.api, Some(&used), &ca, path).await.unwrap();
-            assert!(response.starts_with("HTTP/1.1 403") && response.contains("is revoked"));
-        }
+    for path in ["/metrics", "/healthz", "/readyz"] {
+        assert_refused_everywhere(cluster, &used, path).await;
     }
     let calls = join_all(callers).await.into_iter().flat_map(Result::unwrap);
-    calls.filter(|(from, to)| *from < ended && began < *to).count()
+    (used, calls.filter(|(from, to)| *from < ended && began < *to).count())
+}
+
+async fn assert_refused_everywhere(cluster: &Cluster, certificate: &Certificate, path: &str) {
+    let ca = Ca::of(&cluster.pki());
+    for node in &cluster.nodes {
+        let response = get(&node.api, Some(certificate), &ca, path).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 403") && response.contains("is revoked"));
+    }
 }
 
 /// Calls Encrypt, or status without a `key`, until three calls that began after the acknowledgement
