@@ -35,7 +35,7 @@ class RealRelease(CloneTest):
         self.seed = int(subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=self.root, env=self.env)[:8], 16)
 
     def test_one_run_has_each_fault_once_and_names_its_seeds(self) -> None:
-        seeds = rf"search/model \| passed .* {self.seed} to {self.seed + 360} \|"
+        seeds = rf"search/model \| passed .* {self.seed} to {self.seed + 300} \|"
         self.expect("release", 0, None, f"\n{len(table.RELEASE)} passed", seeds)
         faults = re.findall(r"--fault (\S+) --rounds 8", (self.work / "ran").read_text())
         self.assertCountEqual(faults, table.FAULTS.split())
