@@ -7,7 +7,7 @@ checks_rustc="$PWD/scripts/lib/checks-rustc"
 # Rust can be installed without Clippy.
 clippy-driver --version >/dev/null 2>&1 || checks_rustc=""
 
-# checks_cargo ARGUMENT...: runs Cargo with the settings of the profile `checks`.
+# [niceness=N] checks_cargo ARGUMENT...: runs Cargo with the settings of the profile `checks`.
 #
 # - Clippy's driver compiles our crates, so a single compilation gives the lints and the binaries. A lint only warns,
 #   because a later Rust has new ones; see `without_warnings`.
@@ -15,7 +15,7 @@ clippy-driver --version >/dev/null 2>&1 || checks_rustc=""
 # - aws-lc seeds its generator from the kernel alone. The default also gathers CPU jitter, which takes half of
 #   the time of a short command, and the tests run thousands of commands.
 checks_cargo() {
-  RUSTC_WORKSPACE_WRAPPER="$checks_rustc" AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo "$@"
+  RUSTC_WORKSPACE_WRAPPER="$checks_rustc" AWS_LC_SYS_NO_JITTER_ENTROPY=1 nice -n "${niceness:-0}" cargo "$@"
 }
 
 # without_warnings COMMAND...: fails if Cargo warns. It repeats the warnings of the crates that it has built before.
@@ -37,9 +37,12 @@ test_core() {
   local test=(checks_cargo test --workspace --locked --profile checks --no-fail-fast) status=0
   # Half of a cluster test's time is waiting.
   local threads=(--test-threads "$((2 * $(nproc) + 1))")
-  "${test[@]}" --test it --test promises --no-run
+  "${test[@]}" --test it --no-run
+  # Only the promises need the program, so it is built while the other tests wait. These get Cargo's lock first, and
+  # return it when they start. Unlike a background job, a pipeline ends at Ctrl-C. The last command repeats any error.
   # The policy simulator would install a package of npm.
-  "${test[@]}" --test it -- "${threads[@]}" --skip simulator:: || status=1
+  { sleep 3; niceness=19 "${test[@]}" --test promises --no-run &>/dev/null || true; } |
+    "${test[@]}" --test it -- "${threads[@]}" --skip simulator:: </dev/null || status=1
   "${test[@]}" --test promises -- "${threads[@]}" || status=1
   return "$status"
 }
