@@ -41,6 +41,7 @@ test_core() {
   # Only the promises need the program, so it is built while the other tests wait. These get Cargo's lock first, and
   # return it when they start. Unlike a background job, a pipeline ends at Ctrl-C. The last command repeats any error.
   # The policy simulator would install a package of npm.
+  # shellcheck disable=SC2259 # the pipe carries nothing
   { sleep 3; niceness=19 "${test[@]}" --test promises --no-run &>/dev/null || true; } |
     "${test[@]}" --test it -- "${threads[@]}" --skip simulator:: </dev/null || status=1
   "${test[@]}" --test promises -- "${threads[@]}" || status=1
