@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     pub fn empty(tweak: Tweak) -> Cluster {
-        Cluster::empty_in(&std::env::temp_dir(), tweak)
+        Cluster::empty_in(Path::new(env!("CARGO_TARGET_TMPDIR")), tweak)
     }
 
     /// A cluster without nodes, whose files are below `parent`.
@@ -170,6 +170,17 @@ impl Cluster {
             .collect();
         assert!(ends.windows(2).all(|two| two[0] == two[1]), "replicas differ: {ends:?}");
         (ends[0].0, ends[0].1)
+    }
+}
+
+/// The nodes run until the test's runtime ends. They create files by path, so after the move none
+/// appears in a directory that is being removed.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let moved = self.dir.path().with_extension("ended");
+        if std::fs::rename(self.dir.path(), &moved).is_ok() {
+            let _ = std::fs::remove_dir_all(moved);
+        }
     }
 }
 
