@@ -28,7 +28,7 @@ use super::subject::Subject;
 use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::{Settings, verify_approval};
+use crate::model::access::{APPROVERS_MAX, Settings, verify_approval};
 use crate::model::action::Action;
 use crate::model::records::ApprovalRecord;
 
@@ -99,7 +99,13 @@ pub(super) fn evaluate(
         true => Some(count),
         false => needed_approvals(txn, subject, checks, count + 1)?,
     };
-    let Some(needed) = needed else { return Ok(approved) };
+    let Some(needed) = needed else {
+        if subject.is_session && is_allowed_with(txn, subject, checks, APPROVERS_MAX as u32)? {
+            let hint = "under a policy that counts approvals, which only a principal can get";
+            approved.hint = Some(hint.to_owned());
+        }
+        return Ok(approved);
+    };
     let record = ApprovalRecord {
         approval: Approval { statement: statement.encode_to_vec(), signatures: Vec::new() },
         statement,
@@ -156,13 +162,22 @@ fn needed_approvals(
     let (mut max, mut needed) = (subject.approvals_max(), None);
     while min <= max {
         let middle = min.midpoint(max);
-        if evaluate_all(txn, subject, checks, middle)?.iter().all(Evaluation::is_allowed) {
+        if is_allowed_with(txn, subject, checks, middle)? {
             (needed, max) = (Some(middle), middle - 1);
         } else {
             min = middle + 1;
         }
     }
     Ok(needed)
+}
+
+fn is_allowed_with(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    checks: &[Check],
+    approvals: u32,
+) -> Result<bool, DecideError> {
+    Ok(evaluate_all(txn, subject, checks, approvals)?.iter().all(Evaluation::is_allowed))
 }
 
 /// Reads the roles that the request gives, so a change of such a role voids the approvals. Adds the

@@ -99,9 +99,6 @@ pub(super) fn denied(
              request when that time has passed",
             subject.settings.info().deletion_protection_days
         ),
-        _ if subject.is_session && evaluation.reads_approvals() => {
-            explain("under a policy that counts approvals, which only a principal can get")
-        }
         _ if statement == EMERGENCY_APPROVAL => {
             "because the domain has too few approvers. Operators \
              can give the role with `conclave access request --share-file`"

@@ -150,3 +150,16 @@ fn the_removal_of_an_account_ends_its_sessions_and_its_logins() {
     assert!(message.contains("the account was removed"), "{message}");
     assert_eq!(outcome(assume(&mut service, &role_arn(TEAM))), DENIED);
 }
+
+#[test]
+fn a_session_whose_role_lacks_the_action_is_not_told_of_approvals() {
+    let mut service = with_teams();
+    service.put_issuer("k8s", &[1]);
+    service.add_trust("auditor", trust("pod:a"));
+    let key = service.key("");
+    let session = service.log_in("auditor", "pod:a");
+    let caller = service.session_caller(&session).unwrap();
+    let request = crate::common::encrypt(&key, b"x").try_into().unwrap();
+    let message = service.call_as(&caller, &request).reply.unwrap_err().message();
+    assert!(message.contains("a role is missing") && !message.contains("approval"), "{message}");
+}
