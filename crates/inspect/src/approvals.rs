@@ -136,15 +136,18 @@ impl OpenRequest {
         lines.push(
             match self.name_uses.as_deref() {
                 None => "The grants and key policies that already have this name are not shown.",
-                Some([]) => "No grant and no key policy has this name.",
+                Some([]) => "No grant and no key policy in this account has this name.",
                 Some(_) => {
-                    "These grants and key policies already have this name, and add to its roles:"
+                    "These grants and key policies in this account already have this name, and add to its roles:"
                 }
             }
             .to_owned(),
         );
         for NameUse { key_arn, place, detail } in self.name_uses.iter().flatten() {
             lines.push(format!("  {key_arn}, {place}: {detail}"));
+        }
+        if self.name_uses.is_some() {
+            lines.push("The keys of other accounts were not read. Their grants and policies count only with a role that names that account.".to_owned());
         }
         lines
     }
@@ -234,6 +237,7 @@ impl OpenRequest {
             "needed": info.needed,
             "needs_second_person": info.needs_second_person,
             "name_uses": name_uses.as_ref().map(|uses| uses.iter().map(name_use).collect::<Value>()),
+            "name_uses_account": name_uses.as_ref().map(|_| &statement.account),
         })
     }
 }

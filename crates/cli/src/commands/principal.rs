@@ -160,10 +160,14 @@ async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {
     // Only the last principal of an account can remove itself, and it can read nothing afterwards.
     let is_own = app.tls().is_ok_and(|tls| tls.identity().principal() == Some(name));
     let enrolled = match is_own && !app.has_session() {
-        true => Note { json: json!([]), text: String::new() },
+        true => Note { json: json!([]), ..Note::default() },
         false => Note::enrolled_with_consent_of(app, name.as_ref()).await,
     };
-    let json = json!({ "name": name.as_ref(), "enrolled_principals": enrolled.json });
+    let json = json!({
+        "name": name.as_ref(),
+        "enrolled_principals": enrolled.json,
+        "omits_other_accounts": enrolled.omits_accounts,
+    });
     app.show(&with_meta(json, &reply), |out| {
         writeln!(
             out,

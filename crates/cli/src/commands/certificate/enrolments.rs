@@ -17,13 +17,16 @@ pub(crate) struct Note {
     pub(crate) json: Value,
     /// Whole lines. Empty if there is nothing to tell.
     pub(crate) text: String,
+    /// Whether other accounts, which the caller cannot read, may have further items.
+    pub(crate) omits_accounts: bool,
 }
 
 impl Note {
     /// The principals that `principal` has let in. They outlive its certificate and its removal.
     pub(crate) async fn enrolled_with_consent_of(app: &App, principal: &str) -> Self {
         let subject = format!("the principals that {principal} has enrolled or approved");
-        Self::fetch(app, &subject, |found| {
+        let account = caller_account(app).await;
+        let mut note = Self::fetch(app, &subject, |found| {
             let heading = format!(
                 "{principal} has enrolled or approved these principals, which still work. Unless you \
                  know who holds one, run `conclave principal remove NAME`:"
@@ -37,7 +40,19 @@ impl Note {
             }
             note
         })
-        .await
+        .await;
+        // The principal may be a team's, or may have approved a team's tokens.
+        let others = match account {
+            Ok(CallerAccount::Only | CallerAccount::Further { .. }) => return note,
+            Ok(first) => first.others().unwrap_or_default(),
+            Err(_) => "other accounts".to_owned(),
+        };
+        note.omits_accounts = true;
+        note.text += &printable(&format!(
+            "Not listed: {subject} in {others}. They still work, and the auditors there find them with `conclave audit list --action EnrolClient`."
+        ));
+        note.text.push('\n');
+        note
     }
 
     /// The principals whose credentials their creator may hold, unknown to anybody else.
@@ -102,12 +117,12 @@ impl Note {
             true => String::new(),
             false => format!("{}\n  {}\n", printable(heading), lines.join("\n  ")),
         };
-        Self { json: json.into(), text }
+        Self { json: json.into(), text, omits_accounts: false }
     }
 
     fn unknown(subject: &str, error_name: &str) -> Self {
         let text =
             printable(&format!("Not listed: {subject}, because a read ended in {error_name}."));
-        Self { json: Value::Null, text: text + "\n" }
+        Self { text: text + "\n", ..Self::default() }
     }
 }

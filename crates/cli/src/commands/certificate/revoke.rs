@@ -91,6 +91,7 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     }
     let json = json!({
         "enrolled_principals": enrolled.json,
+        "omits_other_accounts": enrolled.omits_accounts,
         "kind": kind,
         "name": name,
         "revoked_serials": revoked.revoked_serials,
