@@ -34,6 +34,8 @@ pub struct InventoryKey {
     pub spec: String,
     pub usage: String,
     pub origin: String,
+    /// See [`has_imported_material`].
+    pub imported: bool,
     pub state: String,
     pub created_ms: u64,
     pub age_days: u64,
@@ -47,6 +49,12 @@ pub struct InventoryKey {
     pub residency_rules: Vec<String>,
     /// The other domains with a copy.
     pub copies: Vec<String>,
+}
+
+/// Whether material of the key comes from outside Conclave. The origin alone does not tell: a key
+/// from Vault has the origin of its newest version, which Conclave has generated.
+pub fn has_imported_material(key: &KeyMetadata) -> bool {
+    key.origin == "EXTERNAL" || key.transit.is_some()
 }
 
 impl InventoryKey {
@@ -64,6 +72,7 @@ impl InventoryKey {
         });
         Self {
             copies: copies.collect(),
+            imported: has_imported_material(&key),
             arn: key.arn,
             aliases: key.aliases,
             description: key.description,
@@ -112,7 +121,7 @@ impl Inventory {
             [
                 key_id(&key.arn).to_owned(),
                 key.aliases.join(", "),
-                key.spec.clone() + if key.origin == "EXTERNAL" { ", imported" } else { "" },
+                key.spec.clone() + if key.imported { ", imported" } else { "" },
                 key.state.clone(),
                 key.age_days.to_string(),
                 key.rotation_days.map_or("off".to_owned(), |days| format!("{days} days")),
@@ -138,5 +147,23 @@ impl Inventory {
             "DESCRIPTION",
         ];
         Table::new("Keys", columns, rows.chain(unreadable)).with_notes(&self.notes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_from_vault_counts_as_imported() {
+        for (origin, transit, is_imported) in [
+            ("AWS_KMS", None, false),
+            ("EXTERNAL", None, true),
+            ("AWS_KMS", Some(Default::default()), true),
+        ] {
+            let key = KeyMetadata { origin: origin.to_owned(), transit, ..Default::default() };
+            let listed = InventoryKey::new(key, &Default::default(), &[], &Default::default(), 0);
+            assert_eq!(listed.imported, is_imported);
+        }
     }
 }

@@ -195,6 +195,7 @@ export interface Key {
   spec: string;
   usage: string;
   origin: string;
+  imported: boolean;
   created_ms: number;
   deletion_ms: number | null;
   tags: Pair[];

@@ -58,8 +58,7 @@ impl Exposures {
         }
         let logged: BTreeSet<_> = self.0.keys().filter_map(|way| way.key.as_ref()).collect();
         for key in inventory.keys.iter().filter(|key| !logged.contains(&key.arn)) {
-            let import =
-                (key.origin == "EXTERNAL").then(|| "made for imported material".to_owned());
+            let import = key.imported.then(|| "made for imported material".to_owned());
             let copies =
                 key.copies.iter().map(|domain| format!("has a copy in the domain {domain}"));
             for description in import.into_iter().chain(copies) {

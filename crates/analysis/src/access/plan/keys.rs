@@ -270,7 +270,8 @@ fn check_change(
                 .to_owned(),
         );
     }
-    if table.imported != (origin == "EXTERNAL") {
+    // Files for 0.4 had to omit the flag for a key from Vault, so both values fit such a key.
+    if table.imported != (origin == "EXTERNAL") && old.metadata.transit.is_none() {
         return Err(format!(
             "the origin is {origin}; set `imported = true` only for an existing key with imported material that you trust"
         ));

@@ -28,6 +28,7 @@ pub(crate) use self::question::is_trusted;
 use self::question::{Candidate, Route, Scene};
 use super::model::{Key, Kinds, Model};
 use super::transit_notes::transit_notes;
+use crate::inventory::has_imported_material;
 use crate::table::Table;
 use crate::text::utc;
 
@@ -232,7 +233,7 @@ pub(super) fn has_public_key(key: &KeyMetadata) -> bool {
 }
 
 fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
-    let KeyMetadata { key_state, enabled, multi_region, origin, .. } = &key.metadata;
+    let KeyMetadata { key_state, enabled, multi_region, .. } = &key.metadata;
     let state = format!("The key is {key_state}, so every use fails at present.");
     let administration = format!(
         "These principals can change roles or add principals, and so may let others use the key: {}.",
@@ -271,7 +272,10 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
             model.principals.values().any(|it| !it.temporary_roles.is_empty()),
             "While the role key-administrator from k operators lasts, the holder's roles alone decide PutKeyPolicy.",
         ),
-        (origin == "EXTERNAL", "The material was imported, so a copy may exist outside Conclave."),
+        (
+            has_imported_material(&key.metadata),
+            "The material was imported, so a copy may exist outside Conclave.",
+        ),
         (
             has_public_key(&key.metadata),
             "Whoever has the public key can do the public operations without Conclave.",

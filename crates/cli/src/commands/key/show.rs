@@ -1,6 +1,7 @@
 //! Prints a key, a change of a key, and a tombstone.
 
 use conclave_analysis::Copies;
+use conclave_analysis::inventory::has_imported_material;
 use conclave_client::{Client, Reply};
 use conclave_proto::v1::{DescribeKeyRequest, GetKeyTombstoneResponse, KeyChange, KeyMetadata};
 use serde_json::{Value, json};
@@ -47,6 +48,7 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         "spec": key.key_spec,
         "usage": key.key_usage,
         "origin": key.origin,
+        "imported": has_imported_material(key),
         "algorithms": algorithms,
         "description": key.description,
         "created_ms": key.creation_date_ms,
@@ -61,6 +63,12 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
     });
     let tag_texts: Vec<String> =
         key.tags.iter().map(|tag| format!("{}={}", tag.tag_key, tag.tag_value)).collect();
+    let origin = match &key.transit {
+        Some(transit) => {
+            format!("{}, imported from Vault up to version {}", key.origin, transit.versions)
+        }
+        None => key.origin.clone(),
+    };
     app.show(&with_meta(json, reply), |out| {
         let text = lines([
             ("key id", key.key_id.clone()),
@@ -74,7 +82,7 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
             ("tags", or_dash(&tag_texts.join(", "))),
             ("created", utc(key.creation_date_ms)),
             ("deletion", deletion_text(&key.key_state, key.deletion_date_ms)),
-            ("origin", key.origin.clone()),
+            ("origin", origin),
             ("material expires", utc(key.valid_to_ms.unwrap_or_default())),
             ("versions", key.versions.to_string()),
         ]);

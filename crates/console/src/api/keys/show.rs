@@ -1,5 +1,6 @@
 //! Shows one key.
 
+use conclave_analysis::inventory::has_imported_material;
 use conclave_analysis::{Copies, access::who_can};
 use conclave_inspect::access::{load_key, load_rights};
 use conclave_inspect::calls::describe_key;
@@ -80,6 +81,7 @@ pub(super) fn key_json(key: &v1::KeyMetadata) -> Value {
         "spec": key.key_spec,
         "usage": key.key_usage,
         "origin": key.origin,
+        "imported": has_imported_material(key),
         "created_ms": key.creation_date_ms,
         "deletion_ms": key.deletion_date_ms,
         "tags": tags.collect::<Value>(),
