@@ -88,6 +88,8 @@ define_features! {
     /// Only a new domain key brings a key for audit entries. An older node would add one for each
     /// audit segment, also for all past ones.
     LastingEntryKeys: 15, "an entry key that outlasts its segment";
+    /// An older node would accept an access key after its expiry.
+    ExpiringAccessKeys: 16, "a lifetime for access keys";
 }
 
 impl Feature {

@@ -117,6 +117,9 @@ pub fn settings_text(settings: &AccessSettings) -> String {
         ("approval threshold", settings.approval_threshold.to_string()),
         ("approval lifetime", duration(settings.approval_lifetime_seconds)),
     ]);
+    if let days @ 1.. = settings.access_key_days() {
+        text += &lines([("access key lifetime", format!("{days} days"))]);
+    }
     for (name, Schedule { days, opens, minutes, time_zone }) in &settings.schedules {
         let (days, length) = (days.join(","), duration(minutes.saturating_mul(60)));
         text += &lines([(

@@ -69,4 +69,6 @@ codes! {
     HistoryLost = "history-lost",
     PolicyIneffective = "policy-ineffective",
     EnrolmentRuleMissing = "enrolment-rule-missing",
+    AccessKeyExpiry = "access-key-expiry",
+    AccessKeyWithoutExpiry = "access-key-without-expiry",
 }

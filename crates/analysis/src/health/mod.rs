@@ -1,5 +1,6 @@
 //! The health of a cluster. `checks` finds the problems in a status, and `baseline` compares two runs.
 
+mod access_keys;
 mod advice;
 mod baseline;
 mod checks;
@@ -16,6 +17,7 @@ mod report;
 pub mod restart_readiness;
 mod status;
 
+pub use access_keys::check_access_keys;
 pub use advice::{advise_sealed, cause_of, explain_no_quorum, find_outdated_reporter};
 pub use baseline::Baseline;
 pub use checks::{Observation, run_checks};

@@ -14,7 +14,7 @@ use crate::{
     error::CliError,
     files::credentials_file,
     output::{table, with_meta},
-    time::utc,
+    time::{now_ms, utc},
 };
 
 #[derive(Debug, Subcommand)]
@@ -61,7 +61,12 @@ async fn create(app: &App, for_xks: bool) -> Result<(), CliError> {
             "the node is too old for XKS, and has made an ordinary key; run `conclave access-key delete {id}`, and upgrade the cluster"
         )));
     }
-    let json = json!({ "access_key_id": id, "secret_access_key": secret });
+    let expires_ms = reply.value.expires_ms;
+    if expires_ms != 0 {
+        app.print_note(&format!("The access key expires at {}.", utc(expires_ms)));
+    }
+    let json =
+        json!({ "access_key_id": id, "secret_access_key": secret, "expires_ms": expires_ms });
     let file = if for_xks { xks_file(id, secret) } else { credentials_file(id, secret) };
     app.show(&with_meta(json, &reply), |out| write!(out, "{file}"))
 }
@@ -86,14 +91,22 @@ async fn list(app: &App, all: bool) -> Result<(), CliError> {
     for principal in principals {
         for key in principal.access_keys {
             let (id, name) = (key.access_key_id, principal.name.clone());
-            listed.push(
-                json!({ "access_key_id": id, "principal": name, "created_ms": key.created_ms }),
-            );
-            rows.push([id, name, utc(key.created_ms)]);
+            listed.push(json!({
+                "access_key_id": id,
+                "principal": name,
+                "created_ms": key.created_ms,
+                "expires_ms": key.expires_ms,
+            }));
+            let expiry = match key.expires_ms {
+                0 => "never".to_owned(),
+                past if past <= now_ms() => format!("{} (expired)", utc(past)),
+                coming => utc(coming),
+            };
+            rows.push([id, name, utc(key.created_ms), expiry]);
         }
     }
     app.show(&json!({ "access_keys": listed }), |out| {
-        writeln!(out, "{}", table(["ID", "PRINCIPAL", "CREATED"], rows))
+        writeln!(out, "{}", table(["ID", "PRINCIPAL", "CREATED", "EXPIRES"], rows))
     })
 }
 

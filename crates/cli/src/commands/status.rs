@@ -20,10 +20,10 @@ use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
 use conclave_kms::Scope;
 use conclave_pki::NodeName;
-use conclave_proto::NodeState;
 use conclave_proto::v1::{
     Finding, FindingKind, NodeStatus, SealedCause, StatusRequest, StatusResponse,
 };
+use conclave_proto::{Feature, NodeState};
 use serde_json::json;
 
 use crate::{
@@ -207,6 +207,14 @@ pub(crate) async fn caller_account(app: &App) -> Result<CallerAccount, CliError>
     let client = app.client_without_request_id()?.only_open();
     let status = client.status(StatusRequest { local_only: true });
     Ok(CallerAccount::of(&app.wait("waiting for the cluster", status).await?.value))
+}
+
+/// Stops a command whose request an older node would misread, because it ignores the new fields.
+pub(crate) async fn require_feature(app: &App, feature: Feature) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    let status = client.status(StatusRequest { local_only: false });
+    let level = app.wait("reading the feature level", status).await?.value.feature_level;
+    feature.require(level).map_err(|error| CliError::NotDone(error.to_string()))
 }
 
 /// Stops a command that needs the parts of the status that only the first account gets.

@@ -32,6 +32,8 @@ pub struct Review {
     pub gaps: Vec<String>,
     /// The review covers no other account.
     pub account: CallerAccount,
+    /// The principals, the roles and the settings that the review has read.
+    pub model: Option<Model>,
 }
 
 /// A policy with warnings.
@@ -56,7 +58,7 @@ pub async fn review(client: &Client, has_limit: bool) -> Result<Review, InspectE
         review.add(place, owner.policy, &environment);
     }
     review.add_keys(client, &model, has_limit).await?;
-    Ok(review)
+    Ok(Review { model: Some(model), ..review })
 }
 
 impl Review {

@@ -1,10 +1,9 @@
-//! The check for stored statements that match never or always, and for an issuing CA without a rule
-//! for enrolment. Unlike the other checks, this check needs rights, so the result also names what was
-//! not read.
+//! The check of an account's stored policies and credentials, and of the rule for enrolment. Unlike
+//! the other checks, it needs rights, so the result also names what was not read.
 
 use std::time::Duration;
 
-use conclave_analysis::health::{Code, Problem};
+use conclave_analysis::health::{Code, Problem, check_access_keys};
 use conclave_client::Client;
 use conclave_proto::CaState;
 use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
@@ -19,7 +18,7 @@ const NEXT_STEP: &str = "follow the advice for each statement; `conclave policy 
 pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
     let failed = |reason: String| Review { gaps: vec![reason], ..Review::default() };
     let limit = TIME_MAX.max(client.timeout() / 3 * 2);
-    let Review { policies, mut gaps, account } =
+    let Review { policies, mut gaps, account, model } =
         match tokio::time::timeout(limit, review(client, true)).await {
             Ok(Ok(review)) => review,
             Ok(Err(error)) => {
@@ -35,6 +34,15 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
             let subject = format!("{}#{}", policy.place, warning.statement);
             let message = format!("{}: {warning}", policy.place);
             problems.push(Problem::warning(Code::PolicyIneffective, &subject, message, NEXT_STEP));
+        }
+    }
+    if let Some(model) = &model {
+        let has_limit = model.settings.info().access_key_days() != 0;
+        for principal in model.principals.values() {
+            problems.extend(check_access_keys(principal, has_limit, model.now_ms));
+        }
+        if !model.known.principals {
+            gaps.push("the other principals, which need conclave:ListPrincipals".to_owned());
         }
     }
     if !account.is_further() {

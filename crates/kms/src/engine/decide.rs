@@ -13,7 +13,9 @@ use conclave_crypto::Secret;
 
 use super::audit_fields::AccessTargets;
 use super::authorize::session::check_session;
-use super::authorize::{acts_as, authorize, check_certificate, deny_outside_first_account};
+use super::authorize::{
+    acts_as, authorize, check_access_key, check_certificate, deny_outside_first_account,
+};
 use super::computation::Computation;
 use super::context::RequestContext;
 use super::link_question::LinkQuestion;
@@ -167,6 +169,7 @@ fn identify(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<AccessTargets
     let targets = txn.describe(request.action(), request.audit_fields(txn.domain));
     if !matches!(request.kind, RequestKind::Scheduled(_) | RequestKind::Linked(_)) {
         check_certificate(txn, request)?;
+        check_access_key(txn)?;
         check_session(txn, request.action())?;
     }
     Ok(targets)

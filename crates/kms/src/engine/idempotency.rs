@@ -46,6 +46,8 @@ pub(crate) struct WriteOutcome {
     pub(crate) created_ms: u64,
     /// The secret of a new access key.
     pub(crate) secret: Zeroizing<Vec<u8>>,
+    /// The expiry of a new access key; 0: never.
+    pub(crate) expires_ms: u64,
     /// The data of a warning in the response: a bit for each unknown name in a grant or a key
     /// policy, or the number of a principal's temporary roles.
     pub(crate) warning: u64,
@@ -75,6 +77,7 @@ impl WriteOutcome {
             epoch: 0,
             created_ms: 0,
             secret: Zeroizing::default(),
+            expires_ms: 0,
             warning: 0,
             is_unsaved: false,
         }
@@ -128,6 +131,9 @@ pub(crate) struct IdempotencyRecord {
     /// See [`WriteOutcome::is_unsaved`].
     #[prost(bool, tag = "14")]
     is_unsaved: bool,
+    /// See [`WriteOutcome::expires_ms`].
+    #[prost(uint64, tag = "15")]
+    expires_ms: u64,
 }
 
 impl IdempotencyRecord {
@@ -142,6 +148,7 @@ impl IdempotencyRecord {
                 stored.versions = outcome.epoch;
                 stored.created_ms = outcome.created_ms;
                 stored.warning = outcome.warning;
+                stored.expires_ms = outcome.expires_ms;
                 stored.is_unsaved = outcome.is_unsaved;
                 stored.item_id.clone_from(&outcome.item_id);
                 stored.secret.clone_from(&outcome.secret);
@@ -169,6 +176,7 @@ impl IdempotencyRecord {
             item_id: self.item_id.clone(),
             created_ms: self.created_ms,
             warning: self.warning,
+            expires_ms: self.expires_ms,
             is_unsaved: self.is_unsaved,
             secret: Zeroizing::new(self.secret.clone()),
             ..WriteOutcome::empty(self.now_ms)

@@ -79,11 +79,17 @@ pub(crate) struct AccessKey {
     /// ASCII text.
     pub(crate) secret: Secret,
     pub(crate) created_ms: u64,
+    /// 0: never.
+    pub(crate) expires_ms: u64,
     /// The certificate that has made the key. Empty for a key from before feature level 5.
     pub(crate) certificate_serial: String,
 }
 
 impl AccessKey {
+    pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
+        self.expires_ms != 0 && self.expires_ms <= now_ms
+    }
+
     /// A key in the form that AWS demands for an external key store, with 64 digits as the secret.
     pub(crate) fn generate_for_xks(
         principal: RecordId,
@@ -104,6 +110,12 @@ impl AccessKey {
         let mut random = Secret::zeroed(SECRET_RANDOM_BYTES);
         entropy.fill(random.expose_mut());
         let secret = Secret::from_vec(URL_SAFE.encode(random.expose()).into_bytes());
-        Self { id: AccessKeyId(id), secret, created_ms: now_ms, certificate_serial: String::new() }
+        Self {
+            id: AccessKeyId(id),
+            secret,
+            created_ms: now_ms,
+            expires_ms: 0,
+            certificate_serial: String::new(),
+        }
     }
 }

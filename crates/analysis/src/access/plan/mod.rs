@@ -268,7 +268,15 @@ impl Plan {
 
     fn put_settings(&mut self, new: &Arc<Settings>) -> Result<(), InvalidPlan> {
         let old = self.model.settings.info().clone();
-        let info = v1::AccessSettings { version: old.version, ..new.info().clone() };
+        let changed_days = new.info().access_key_days.filter(|days| *days != old.access_key_days());
+        if changed_days.is_some() {
+            let supported =
+                conclave_proto::Feature::ExpiringAccessKeys.require(self.model.feature_level);
+            supported.map_err(|too_early| InvalidPlan(too_early.to_string()))?;
+        }
+        let access_key_days = changed_days.or(old.access_key_days);
+        let info =
+            v1::AccessSettings { version: old.version, access_key_days, ..new.info().clone() };
         if info != old {
             let (old, text) = (settings_text(&old), settings_text(&info));
             let call =

@@ -44,6 +44,7 @@ struct SettingsTable {
     approvers: Vec<String>,
     threshold: u32,
     approval_lifetime: Option<String>,
+    access_key_days: Option<u32>,
     schedules: BTreeMap<String, ScheduleArgs>,
 }
 
@@ -163,6 +164,7 @@ impl SettingsTable {
             approvers: self.approvers,
             approval_threshold: self.threshold,
             approval_lifetime_seconds: lifetime.unwrap_or(default.approval_lifetime_seconds),
+            access_key_days: self.access_key_days,
         });
         settings.map_err(|error| error.to_string())
     }

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use conclave_analysis::access::settings_text;
 use conclave_client::Client;
 use conclave_inspect::access::load_settings;
+use conclave_proto::Feature;
 use conclave_proto::v1::{
     AccessSettings, EndRoleRequest, GiveRoleRequest, PutAccessSettingsRequest, RequestRoleRequest,
     Schedule,
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use crate::{
     app::App,
     commands::operator::approvals::{ApprovalArgs, give_role},
+    commands::status::require_feature,
     error::CliError,
     output::with_meta,
     time::{DAY, FutureTime, count_of, parse_seconds, utc},
@@ -81,6 +83,10 @@ pub(crate) struct SetArgs {
     /// The time until an approval request expires, such as 4h; at most 14d.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     approval_lifetime: Option<u32>,
+    /// Let each new access key expire after DAYS days; 0 ends the limit. Existing keys and keys for
+    /// XKS are not affected.
+    #[arg(long, value_name = "DAYS", value_parser = count_of::<u32>(DAY, 0..=3650))]
+    access_key_days: Option<u32>,
 }
 
 impl SetArgs {
@@ -97,6 +103,7 @@ impl SetArgs {
         set(&mut settings.deletion_protection_days, self.deletion_protection_days);
         set(&mut settings.approval_threshold, self.threshold.or(self.no_approvers.then_some(0)));
         set(&mut settings.approval_lifetime_seconds, self.approval_lifetime);
+        settings.access_key_days = self.access_key_days.or(settings.access_key_days);
     }
 }
 
@@ -108,6 +115,9 @@ pub(crate) async fn run(app: &App, command: AccessCommand) -> Result<(), CliErro
             app.show(&to_json(&settings), |out| write!(out, "{}", settings_text(&settings)))
         }
         AccessCommand::Set(args) => {
+            if args.access_key_days.is_some_and(|days| days != 0) {
+                require_feature(app, Feature::ExpiringAccessKeys).await?;
+            }
             let mut settings = load_settings(&app.client_without_request_id()?).await?;
             args.change(&mut settings);
             put(app, settings).await
@@ -165,6 +175,7 @@ pub(super) fn to_json(settings: &AccessSettings) -> Value {
         "approvers": settings.approvers,
         "approval_threshold": settings.approval_threshold,
         "approval_lifetime_seconds": settings.approval_lifetime_seconds,
+        "access_key_days": settings.access_key_days(),
         "schedules": schedules.collect::<Value>(),
     })
 }

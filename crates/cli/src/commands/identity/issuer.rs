@@ -15,9 +15,10 @@ use conclave_proto::v1::{
 use serde_json::{Value, json};
 
 use super::key_source::{self, KeySourceArgs};
-use super::widening::{ChangeArgs, require_feature};
+use super::widening::ChangeArgs;
 use crate::{
     app::App,
+    commands::status::require_feature,
     error::CliError,
     output::{or_dash, printable, table, with_meta},
 };

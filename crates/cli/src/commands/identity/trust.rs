@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 
 use super::{
     issuer,
-    widening::{ChangeArgs, in_own_account, require_feature},
+    widening::{ChangeArgs, in_own_account},
 };
+use crate::commands::status::require_feature;
 use crate::{
     app::App,
     error::CliError,

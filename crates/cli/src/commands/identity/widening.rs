@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::Args;
 use conclave_kms::identity::IdentityChange;
 use conclave_proto::seal::SignedApproval;
-use conclave_proto::{Feature, v1::StatusRequest};
 use serde_json::json;
 
 use crate::{
@@ -68,13 +67,4 @@ pub(crate) async fn in_own_account(
         Some(id) => change.in_account(id),
         None => change,
     })
-}
-
-/// Asks for the level before the operators approve. An older node would misread the request, and
-/// blame its keys or its approvals.
-pub(super) async fn require_feature(app: &App, feature: Feature) -> Result<(), CliError> {
-    let client = app.client_without_request_id()?;
-    let status = client.status(StatusRequest { local_only: false });
-    let level = app.wait("reading the feature level", status).await?.value.feature_level;
-    feature.require(level).map_err(|error| CliError::NotDone(error.to_string()))
 }

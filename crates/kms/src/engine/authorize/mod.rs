@@ -12,6 +12,7 @@
 //! Each record read is a guard. After a concurrent change of a policy, a role or a grant, the
 //! request's transaction conflicts, and the server decides the request again.
 
+mod access_key;
 mod approvals;
 mod certificate;
 mod check;
@@ -28,6 +29,7 @@ mod subject;
 
 use conclave_proto::audit::AccessCheck;
 
+pub(crate) use self::access_key::check_access_key;
 pub(crate) use self::approvals::{APPROVALS_MAX, ROLE_POLICY_PARAMETER, tally_request};
 use self::approvals::{Approved, Demand};
 pub(crate) use self::certificate::check_certificate;

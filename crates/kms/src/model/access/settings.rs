@@ -78,6 +78,7 @@ impl Settings {
         let approvers = info.approvers.len() as u32 + hidden;
         for (field, value, min, max) in [
             ("deletionProtectionDays", info.deletion_protection_days, 0, 3650),
+            ("accessKeyDays", info.access_key_days(), 0, 3650),
             ("approvalThreshold", info.approval_threshold, approvers.min(1), approvers),
             ("approvalLifetimeSeconds", info.approval_lifetime_seconds, 1, 14 * DAY_SECS),
         ] {
@@ -128,6 +129,7 @@ impl Settings {
             approvers: stored.approvers,
             approval_threshold: stored.approval_threshold,
             approval_lifetime_seconds: stored.approval_lifetime_seconds,
+            access_key_days: Some(stored.access_key_days).filter(|days| *days != 0),
         })
     }
 
@@ -148,6 +150,7 @@ impl Settings {
             approvers: info.approvers,
             approval_threshold: info.approval_threshold,
             approval_lifetime_seconds: info.approval_lifetime_seconds,
+            access_key_days: self.info.access_key_days(),
         }
     }
 }

@@ -38,10 +38,12 @@ impl PrincipalRecord {
         let stored = record::Principal::decode(plaintext.expose())?;
         let account = Account::from_stored(&stored.account)?;
         let mut access_keys = Vec::new();
-        for record::AccessKey { id, secret, created_ms, certificate_serial } in stored.access_keys {
+        for record::AccessKey { id, secret, created_ms, certificate_serial, expires_ms } in
+            stored.access_keys
+        {
             let id = AccessKeyId(id.try_into().map_err(|_| RecordError::Id)?);
             let secret = Secret::from_vec(secret);
-            access_keys.push(AccessKey { id, secret, created_ms, certificate_serial });
+            access_keys.push(AccessKey { id, secret, created_ms, expires_ms, certificate_serial });
         }
         let split =
             |mut totp: record::Totp| (Secret::from_vec(std::mem::take(&mut totp.secret)), totp);
@@ -109,6 +111,7 @@ impl PrincipalRecord {
         let key_info = |key: &AccessKey| v1::AccessKeyInfo {
             access_key_id: key.id.to_string(),
             created_ms: key.created_ms,
+            expires_ms: key.expires_ms,
         };
         let role_info = |role: &record::TemporaryRole| v1::TemporaryRoleInfo {
             role: role.role.clone(),
@@ -131,7 +134,13 @@ impl PrincipalRecord {
 pub(crate) fn stored_access_key(key: &AccessKey) -> record::AccessKey {
     let (id, secret) = (key.id.0.to_vec(), key.secret.expose().to_vec());
     let certificate_serial = key.certificate_serial.clone();
-    record::AccessKey { id, secret, created_ms: key.created_ms, certificate_serial }
+    record::AccessKey {
+        id,
+        secret,
+        created_ms: key.created_ms,
+        certificate_serial,
+        expires_ms: key.expires_ms,
+    }
 }
 
 /// Encodes the record of a new principal. Initialization writes this format too.

@@ -60,6 +60,7 @@ impl Refusal {
             | Self::RoleExists { .. }
             | Self::MfaExists => Exception::AlreadyExists,
             Self::Denied { .. }
+            | Self::AccessKeyExpired { .. }
             | Self::OwnRights { .. }
             | Self::OwnPrincipal { .. }
             | Self::StaleRoleSignatures
@@ -163,6 +164,7 @@ impl Refusal {
         match self {
             Self::Certificate(refusal) => refusal.is_of_credential(),
             Self::Identity(refusal) => refusal.is_of_credential(),
+            Self::AccessKeyExpired { .. } => true,
             _ => false,
         }
     }

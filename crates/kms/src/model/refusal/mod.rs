@@ -169,6 +169,10 @@ pub enum Refusal {
         "A principal has at most {ACCESS_KEYS_MAX} access keys; first run `conclave access-key delete ID`"
     )]
     AccessKeyLimit,
+    #[error(
+        "The access key {id} has expired; run `conclave access-key create` with the principal's certificate"
+    )]
+    AccessKeyExpired { id: AccessKeyId },
     #[error("{arn} is disabled.")]
     Disabled { arn: String },
     #[error("{arn} is pending deletion.")]

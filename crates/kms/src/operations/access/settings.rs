@@ -52,6 +52,9 @@ impl PutAccessSettings {
         if txn.reads.settings()?.info().version != info.version {
             return Err(Refusal::Conflict.into());
         }
+        if info.access_key_days() != 0 {
+            txn.require(Feature::ExpiringAccessKeys)?;
+        }
         // Only principals of the first account: another account's operators would control them.
         for approver in &info.approvers {
             find_principal(txn, approver)?;
@@ -78,6 +81,9 @@ impl Operation for PutAccessSettings {
         audit.put("Approvers", &info.approvers.join(","));
         audit.put("ApprovalThreshold", &info.approval_threshold.to_string());
         audit.put("ApprovalLifetimeSeconds", &info.approval_lifetime_seconds.to_string());
+        if let Some(days) = info.access_key_days {
+            audit.put("AccessKeyDays", &days.to_string());
+        }
         for (name, v1::Schedule { days, opens, minutes, time_zone }) in &info.schedules {
             let text = format!("{} {opens} {time_zone}, {minutes} minutes", days.join(","));
             audit.put(&format!("Schedule.{name}"), &text);
@@ -98,8 +104,14 @@ impl WriteOperation for PutAccessSettings {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         self.check(txn)?;
         let info = self.settings.info();
-        let stored =
-            record::AccessSettings { version: info.version + 1, ..self.settings.to_stored() };
+        // An older client knows no lifetime, and must not lift it.
+        let access_key_days =
+            info.access_key_days.unwrap_or(txn.reads.settings()?.info().access_key_days());
+        let stored = record::AccessSettings {
+            version: info.version + 1,
+            access_key_days,
+            ..self.settings.to_stored()
+        };
         txn.put_message(ACCESS_SETTINGS, &stored);
         Ok(WriteOutcome::empty(txn.now_ms))
     }

@@ -1,10 +1,11 @@
 //! Access keys: who creates and deletes them, and when they stop working.
 
+use conclave_input::time::DAY_MS;
 use conclave_kms::{AccessKeyId, Caller, Request, find_access_key};
-use conclave_proto::v1;
-use conclave_store::Outcome;
+use conclave_proto::{Feature, v1};
+use conclave_store::{Outcome, feature_level};
 
-use crate::common::{NOW_MS, Service, caller};
+use crate::common::{CallResult, NOW_MS, Service, caller};
 use crate::import_helpers::send;
 
 fn create(service: &mut Service, principal: &str) -> Result<v1::CreateAccessKeyResponse, String> {
@@ -94,4 +95,50 @@ fn a_deleted_principal_has_no_keys() {
     let id = create(&mut service, "uma").unwrap().access_key_id;
     service.call("olga", v1::DeletePrincipalRequest { name: "uma".into() }).reply.unwrap();
     assert_eq!(find(&mut service, &id), None);
+}
+
+fn set_days(service: &mut Service, access_key_days: Option<u32>) -> CallResult {
+    let read: v1::GetAccessSettingsResponse =
+        service.call("olga", v1::GetAccessSettingsRequest {}).response();
+    let settings = Some(v1::AccessSettings { access_key_days, ..read.settings.unwrap() });
+    service.call("olga", v1::PutAccessSettingsRequest { settings })
+}
+
+fn use_key(service: &mut Service, key: &v1::CreateAccessKeyResponse) -> CallResult {
+    let caller =
+        Caller { access_key_id: AccessKeyId::parse(&key.access_key_id), ..service.caller("uma") };
+    service.call_as(&caller, &v1::GetCallerIdentityRequest {}.try_into().unwrap())
+}
+
+#[test]
+fn only_a_new_key_expires_and_no_setting_or_restore_moves_its_expiry() {
+    let mut service = Service::new();
+    assert!(set_days(&mut service, Some(2)).entry.reason.contains("needs feature level 16"));
+    service.store.write(vec![feature_level::raise_to(Feature::ExpiringAccessKeys.level())]);
+    let older = create(&mut service, "uma").unwrap();
+    set_days(&mut service, Some(2)).reply.unwrap();
+    // The request of a client that does not know the field.
+    set_days(&mut service, None).reply.unwrap();
+    let limited = create(&mut service, "uma").unwrap();
+    assert_eq!([older.expires_ms, limited.expires_ms], [0, NOW_MS + 2 * DAY_MS]);
+    let for_xks = v1::CreateAccessKeyRequest { nonce: vec![1; 16], for_xks: true };
+    assert_eq!(
+        service.call("ada", for_xks).response::<v1::CreateAccessKeyResponse>().expires_ms,
+        0
+    );
+
+    set_days(&mut service, Some(0)).reply.unwrap();
+    service.must("olga", crate::certificates::set_roles("uma", &["auditor"]));
+    service.mark_recovery();
+    service.now_ms = limited.expires_ms - 1;
+    use_key(&mut service, &limited).reply.unwrap();
+    assert!(create(&mut service, "uma").unwrap_err().starts_with("LimitExceededException"));
+    service.now_ms += 1;
+    let expected = "AccessDeniedException | GetCallerIdentity Denied access-key:expired";
+    assert_eq!(use_key(&mut service, &limited).line(), expected);
+
+    // The expired key makes room, and the older one stays.
+    assert_eq!(create(&mut service, "uma").unwrap().expires_ms, 0);
+    assert_eq!(find(&mut service, &limited.access_key_id), None);
+    use_key(&mut service, &older).reply.unwrap();
 }

@@ -156,6 +156,7 @@ fn encrypted_records() -> Vec<Vec<u8>> {
             secret: vec![2; 40],
             certificate_serial: "0a".to_owned(),
             created_ms: NOW_MS,
+            ..Default::default()
         }],
         ..Default::default()
     };

@@ -6,6 +6,7 @@
 use zeroize::Zeroizing;
 
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKey, AccessKeyId};
+use crate::model::period::after_days;
 use crate::model::records::stored_access_key;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
@@ -41,8 +42,13 @@ impl WriteOperation for CreateAccessKey {
         }
         let principal = txn.own_principal()?;
         txn.add_resource(format!("principal/{}", principal.name));
+        let mut stored = principal.to_stored();
         if principal.access_keys.len() >= ACCESS_KEYS_MAX {
-            return Err(Refusal::AccessKeyLimit.into());
+            // An expired key stays until its place is needed, so that its holder learns the cause.
+            let expired = principal.access_keys.iter().find(|key| key.is_expired(txn.now_ms));
+            let expired = expired.ok_or(Refusal::AccessKeyLimit)?.id;
+            stored.access_keys.retain(|key| key.id != expired.0);
+            txn.add_parameter("DeletedAccessKeys", expired.to_string());
         }
         let record = txn.reads.principal_record_id(&principal.name);
         if self.for_xks {
@@ -58,11 +64,21 @@ impl WriteOperation for CreateAccessKey {
             key.certificate_serial.clone_from(&txn.caller.certificate_serial);
         }
         txn.add_parameter("AccessKeyId", key.id.to_string());
-        let mut stored = principal.to_stored();
+        let days = txn.reads.settings()?.info().access_key_days();
+        // The expiry of a key for XKS would make data in AWS unreadable.
+        if days != 0 && !self.for_xks {
+            key.expires_ms = after_days(txn.now_ms, days);
+            txn.add_parameter("NotAfterMs", key.expires_ms.to_string());
+        }
         stored.access_keys.push(stored_access_key(&key));
         txn.put_principal(&stored);
         let secret = Zeroizing::new(key.secret.expose().to_vec());
-        Ok(WriteOutcome { item_id: key.id.0.to_vec(), secret, ..WriteOutcome::empty(txn.now_ms) })
+        Ok(WriteOutcome {
+            item_id: key.id.0.to_vec(),
+            secret,
+            expires_ms: key.expires_ms,
+            ..WriteOutcome::empty(txn.now_ms)
+        })
     }
 
     fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
@@ -70,6 +86,7 @@ impl WriteOperation for CreateAccessKey {
         Response::CreateAccessKey(v1::CreateAccessKeyResponse {
             access_key_id: AccessKeyId(id).to_string(),
             secret_access_key: String::from_utf8_lossy(&outcome.secret).into_owned(),
+            expires_ms: outcome.expires_ms,
         })
     }
 }
