@@ -123,6 +123,7 @@ pub fn account_json(account: &AccountInfo) -> Value {
         "keys_max": account.keys_max,
         "principals": account.principals,
         "created_ms": account.created_ms,
+        "suspended_ms": account.suspended_ms,
     })
 }
 
@@ -147,7 +148,15 @@ mod tests {
     #[test]
     fn a_listed_account_keeps_its_fields() {
         let (name, id) = ("shop".to_owned(), "111122223333".to_owned());
-        let account = AccountInfo { name, id, keys: 1, keys_max: 2, principals: 3, created_ms: 4 };
+        let account = AccountInfo {
+            name,
+            id,
+            keys: 1,
+            keys_max: 2,
+            principals: 3,
+            created_ms: 4,
+            ..Default::default()
+        };
         let expected = json!({
             "name": "shop",
             "id": "111122223333",
@@ -155,6 +164,7 @@ mod tests {
             "keys_max": 2,
             "principals": 3,
             "created_ms": 4,
+            "suspended_ms": 0,
         });
         assert_eq!(account_json(&account), expected);
     }

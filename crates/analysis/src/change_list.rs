@@ -282,6 +282,10 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         A::PutIssuer => {
             " (dropped keys come back, and new keys are lost; see `conclave issuer list`)"
         }
+        A::SuspendAccount => {
+            " (the accounts work again; repeat `conclave account suspend` before clients return)"
+        }
+        A::ResumeAccount => " (the suspension may come back; see `conclave account list`)",
         A::DealOperatorShares => " (the old operator shares work again)",
         A::CancelKeyDeletion => " (cancel again within 7 days, or the keys are destroyed)",
         A::UpdateAlias | A::DeleteAlias => " (the aliases name their old keys again)",

@@ -135,6 +135,8 @@ define_actions! {
     ListAccounts: Reads;
     UpdateAccount: Operates;
     AddAccountOperator: ChangesRights;
+    SuspendAccount: ChangesRights;
+    ResumeAccount: ChangesRights;
     RemoveAccount: ChangesRights;
     PutIssuer: ChangesRights;
     RemoveIssuer: ChangesRights;

@@ -278,6 +278,7 @@ export type Account = {
   keys_max: number;
   principals: number;
   created_ms: number;
+  suspended_ms: number;
 };
 export type Trust = { issuer: string; subject: string; claims: Pair[] };
 export type Step = { label: string; lines: string };

@@ -113,6 +113,8 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:ListAccounts",
     "conclave:UpdateAccount",
     "conclave:AddAccountOperator",
+    "conclave:SuspendAccount",
+    "conclave:ResumeAccount",
     "conclave:RemoveAccount",
     "conclave:PutIssuer",
     "conclave:RemoveIssuer",

@@ -90,6 +90,8 @@ define_features! {
     LastingEntryKeys: 15, "an entry key that outlasts its segment";
     /// An older node would accept an access key after its expiry.
     ExpiringAccessKeys: 16, "a lifetime for access keys";
+    /// An older node would serve a suspended account. A key's last use also tells if it was a seal's.
+    Suspensions: 17, "the suspension of an account";
 }
 
 impl Feature {

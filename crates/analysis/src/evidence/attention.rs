@@ -28,6 +28,7 @@ pub enum Concern {
     StolenNode,
     NoRestart,
     Recovery,
+    Suspension,
     OnePersonEnrolment,
     OnePersonCa,
     FollowedIssuer,
@@ -55,6 +56,7 @@ impl Concern {
             Self::StolenNode => ("A node was declared stolen", title::CUSTODY),
             Self::NoRestart => ("The cluster may not open after a restart", title::BACKUPS),
             Self::Recovery => ("A recovery or a restore may have undone changes", title::CUSTODY),
+            Self::Suspension => ("An account was suspended", title::CHANGES),
             Self::OnePersonEnrolment => ("One person has enrolled a principal", title::CHANGES),
             Self::OnePersonCa => {
                 ("The issuing CA was enabled for enrolments by one person", title::CHANGES)
@@ -115,6 +117,7 @@ impl Concern {
             A::PutIssuer if parameter(entry, KEYS_URL).is_some() => Self::FollowedIssuer,
             A::SetPrincipalRoles if entry.resources.iter().any(is_about_caller) => Self::OwnRoles,
             A::RequestRole => Self::TemporaryRole,
+            A::SuspendAccount => Self::Suspension,
             A::RevokeCertificate => Self::Revocation,
             A::ImportKeyMaterial | A::ImportTransitKey | A::ReplicateKey => Self::MaterialOutside,
             A::ScheduleKeyDeletion

@@ -171,6 +171,10 @@ fn identify(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<AccessTargets
         check_certificate(txn, request)?;
         check_access_key(txn)?;
         check_session(txn, request.action())?;
+        // A login names any account, and learns its state only once a trust admits it.
+        if request.action() != Action::AssumeRoleWithWebIdentity {
+            txn.check_own_account(request.action())?;
+        }
     }
     Ok(targets)
 }

@@ -83,6 +83,9 @@ macro_rules! define_actions {
 
 crate::operation_table!(define_actions);
 
+/// A bit beside [`Action::use_number`] in a key's last use: the request came from the seal of a node.
+pub(crate) const USE_BY_SEAL: u32 = 1 << 8;
+
 impl Action {
     /// The name in audit entries.
     pub fn name(self) -> &'static str {
@@ -133,7 +136,7 @@ impl Action {
 
     /// The inverse of [`Self::use_number`].
     pub(crate) fn from_use_number(number: u32) -> Option<Self> {
-        Self::ALL.iter().copied().find(|action| action.use_number() == Some(number))
+        Self::ALL.iter().copied().find(|action| action.use_number() == Some(number & !USE_BY_SEAL))
     }
 
     fn row(self) -> &'static Row {

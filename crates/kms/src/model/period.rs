@@ -11,16 +11,22 @@ pub struct Days(u32);
 
 impl Days {
     pub(crate) const SHORTEST: Self = Self(7);
+    pub(crate) const LONGEST: Self = Self(30);
 
     /// Parses the period. The default is 30 days.
     ///
     /// # Errors
     /// [`Refusal::Invalid`] if the number is out of bounds.
     pub fn parse(days: Option<i32>) -> Result<Self, Refusal> {
-        Ok(Self(check_number("pendingWindowInDays", days.unwrap_or(30), Self::SHORTEST.0, 30)?))
+        Ok(Self(check_number(
+            "pendingWindowInDays",
+            days.unwrap_or(30),
+            Self::SHORTEST.0,
+            Self::LONGEST.0,
+        )?))
     }
 
-    pub(crate) fn get(self) -> u32 {
+    pub(crate) const fn get(self) -> u32 {
         self.0
     }
 

@@ -82,6 +82,9 @@ impl Request {
         let Some(key) = txn.reads.scheduled_key(due)? else { return Ok(None) };
         let record = txn.reads.key(key)?;
         let kind = match (txn.reads.scheduled_stored_key(due)?, &record) {
+            (Some(id), Some(parent)) if is_stored_key_delayed(&mut txn, parent, id, passed_ms)? => {
+                None
+            }
             (Some(id), _) => Some(ScheduledActionKind::DeleteStoredKey(id)),
             (None, Some(record)) => find_due_action(&mut txn, record, passed_ms)?,
             (None, None) if txn.reads.unguarded_count_stored_keys(key) > 0 => {
@@ -115,12 +118,17 @@ fn former_account(txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<Account, Decid
     Account::from_stored(&stored).map_err(|it| DecideError::Record { record, source: it.into() })
 }
 
-/// The action to run now. A rotation waits while the link to a copy is suspended.
+/// The action to run now. Destruction takes priority, but waits while the key's account is suspended.
+/// A rotation waits while the link to a copy is suspended.
 fn find_due_action(
     txn: &mut TxnBuilder<'_>,
     key: &KeyRecord,
     passed_ms: u64,
 ) -> Result<Option<ScheduledActionKind>, DecideError> {
+    let is_destruction_due = txn.key_deletion_ms(key)?.is_some_and(|at_ms| at_ms <= passed_ms);
+    if is_destruction_due && txn.find_suspended(key.account)?.is_none() {
+        return Ok(Some(ScheduledActionKind::Destroy));
+    }
     match due_action(key, passed_ms) {
         Some(ScheduledActionKind::Rotate) => match check_changeable(txn, key) {
             Ok(_) => Ok(Some(ScheduledActionKind::Rotate)),
@@ -131,7 +139,21 @@ fn find_due_action(
     }
 }
 
-/// The action due by the key's own dates. Destruction takes priority.
+/// Whether a suspension of the parent's account keeps a destroyed stored key beyond its stored date.
+fn is_stored_key_delayed(
+    txn: &mut TxnBuilder<'_>,
+    parent: &KeyRecord,
+    id: StoredKeyId,
+    passed_ms: u64,
+) -> Result<bool, DecideError> {
+    if txn.find_suspended(parent.account)?.is_some() {
+        return Ok(true);
+    }
+    let Some(stored) = txn.reads.stored_key(id)? else { return Ok(false) };
+    Ok(txn.stored_key_deletion_ms(parent.account, &stored)?.is_some_and(|at_ms| at_ms > passed_ms))
+}
+
+/// The expiry or the rotation that is due by the key's own dates.
 fn due_action(key: &KeyRecord, passed_ms: u64) -> Option<ScheduledActionKind> {
     let passed = |at_ms: u64| at_ms <= passed_ms;
     // Only imported material expires. No operation gives a generated key an expiry date, and
@@ -142,9 +164,6 @@ fn due_action(key: &KeyRecord, passed_ms: u64) -> Option<ScheduledActionKind> {
         versions.filter(|version| version.material.is_some()).filter_map(|it| it.valid_to_ms);
     let can_rotate = key.is_primary() && key.pending.is_none();
     match key.state {
-        KeyState::PendingDeletion { deletion_ms } if passed(deletion_ms) => {
-            Some(ScheduledActionKind::Destroy)
-        }
         _ if expiries.any(passed) => Some(ScheduledActionKind::Expire),
         KeyState::Enabled if can_rotate && key.rotation.is_some_and(|it| passed(it.next_ms)) => {
             Some(ScheduledActionKind::Rotate)
@@ -183,6 +202,11 @@ impl ReadOperation for ScheduledAction {
             (ScheduledActionKind::DeleteGrants, None) => delete_grants(txn, self.key, self.due)?,
             (ScheduledActionKind::DeleteStoredKeys, None) => {
                 delete_stored_keys(txn, self.key, self.due)?;
+            }
+            (ScheduledActionKind::DeleteStoredKey(id), Some(parent))
+                if is_stored_key_delayed(txn, parent, id, self.passed_ms)? =>
+            {
+                return Err(not_due());
             }
             (ScheduledActionKind::DeleteStoredKey(id), _) => {
                 let due_ms = self.due.due_at().map(|at| at.0);

@@ -84,6 +84,10 @@ macro_rules! operation_table {
                 scope Domain, roles [Operator], since Accounts;
             conclave AddAccountOperator: write(accounts::AddAccountOperator::parse),
                 scope Domain, roles [Operator], since Accounts;
+            conclave SuspendAccount: write(accounts::SuspendAccount::parse),
+                scope Domain, roles [Operator], since Suspensions;
+            conclave ResumeAccount: write(accounts::ResumeAccount::parse),
+                scope Domain, roles [Operator], since Suspensions;
             conclave RemoveAccount: write(accounts::RemoveAccount::parse),
                 scope Domain, roles [Operator], since Accounts;
 

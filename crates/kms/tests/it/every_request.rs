@@ -271,6 +271,8 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::UpdateAccountRequest { name: name(), keys_max: 1 },
         v1::AddAccountOperatorRequest { name: name(), operator: "new.cyd".to_owned() },
         v1::RemoveAccountRequest { name: name() },
+        v1::SuspendAccountRequest { name: name(), reason: name() },
+        v1::ResumeAccountRequest { name: name() },
     ];
     add_names(&mut requests, &key, &alias_name);
     for export in [false, true] {

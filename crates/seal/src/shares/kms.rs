@@ -101,6 +101,9 @@ pub struct EncryptedDataKey {
 pub struct KmsContext(BTreeMap<String, String>);
 
 impl KmsContext {
+    /// The name of the pair with the share epoch, by which a KMS can recognize a seal.
+    pub const EPOCH: &str = "conclave-epoch";
+
     /// The context for the share of the node `name`.
     pub fn of_share(domain: DomainId, name: &str, epoch: EpochNumber) -> Self {
         Self::new(domain.to_string(), name, epoch)
@@ -120,7 +123,7 @@ impl KmsContext {
         Self(BTreeMap::from([
             ("conclave-domain".to_owned(), domain),
             ("conclave-node".to_owned(), name.to_owned()),
-            ("conclave-epoch".to_owned(), epoch.to_string()),
+            (Self::EPOCH.to_owned(), epoch.to_string()),
         ]))
     }
 }

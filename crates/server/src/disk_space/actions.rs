@@ -29,7 +29,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::ResetMfa | A::PutAccessSettings | A::UpdateAccount | A::RemoveIssuer
         | A::UnfollowIssuer | A::EndIssuerSessions | A::RemoveTrust | A::RemoveService
         | A::SuspendLink | A::RemoveLink | A::RevokeCertificate
-        | A::RetireIssuingCa => Fate::Continues,
+        | A::RetireIssuingCa | A::SuspendAccount | A::ResumeAccount => Fate::Continues,
         // The way out may need a new auditor, an approval, or a CA or issuer that works.
         A::CreatePrincipal | A::SetPrincipalRoles | A::CreateEnrolmentToken | A::Approve
         | A::DeleteApproval | A::CreateIssuingCa | A::EnableIssuingCa

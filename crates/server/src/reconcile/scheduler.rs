@@ -30,6 +30,11 @@ use crate::node::domain_host::DomainHost;
 /// Precise enough, because due dates are set days ahead.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The deletions of a suspended account stay due for weeks. Each poll reads them again, in short
+/// turns that leave the thread to requests.
+const SKIPS_PER_TURN: usize = 32;
+const TURN_PAUSE: Duration = Duration::from_millis(20);
+
 /// How long a recovered domain deletes no key and no stored key: the shortest waiting period of a
 /// deletion. The recovery may have lost a cancellation, and the old date may have passed.
 const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
@@ -37,6 +42,7 @@ const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
 pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
     let (mut after, mut failure) = (None, None);
+    let mut skipped = 0;
     // A rotation during a recovery would take the number of a version that the journal restores.
     while hosted.is_open()
         && !hosted.awaits_recovery_txn()
@@ -48,7 +54,11 @@ pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
         match run_action(&node, &hosted, due, passed_ms).await {
             Ok(Some(action)) => info!(action, "scheduled action done"),
             Ok(None) => {
-                debug!(%due, "scheduled action skipped: a concurrent change, a recovery or full disks came first")
+                debug!(%due, "scheduled action skipped: a concurrent change, a suspension, a recovery or full disks came first");
+                skipped += 1;
+                if skipped % SKIPS_PER_TURN == 0 {
+                    tokio::time::sleep(TURN_PAUSE).await;
+                }
             }
             Err(error) => {
                 warn!(%due, reason = error.message, "scheduled action failed, trying again");

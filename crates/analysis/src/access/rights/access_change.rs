@@ -68,6 +68,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::CancelKeyDeletion
         | A::CreateAccessKey
         | A::AddAccountOperator
+        | A::ResumeAccount
         | A::RenewCertificate
         | A::AssumeRoleWithWebIdentity
         | A::UpdateIssuerKeys
@@ -116,6 +117,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         // Removals. None of these records can hold a Deny.
         | A::DeletePrincipal
         | A::RemoveAccount
+        | A::SuspendAccount
         | A::DeleteAccessKey
         | A::DeleteApproval
         | A::RemoveIssuer

@@ -11,6 +11,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
+use super::suspension::{self, SuspendArgs};
 use crate::{
     app::App,
     error::CliError,
@@ -42,7 +43,19 @@ pub(crate) enum AccountCommand {
         #[arg(long, value_name = "PRINCIPAL")]
         operator: PrincipalName,
     },
-    /// Remove an account that has no keys and no principals. Its name and its id stay taken.
+    /// Stop an account's credentials and the use of its keys at once, and pause its deletions.
+    ///
+    /// The command first names the keys that are shared or seal a node. The account's people can still
+    /// renew and revoke credentials.
+    Suspend(SuspendArgs),
+    /// End the suspension of an account.
+    Resume {
+        /// The name of the account.
+        name: String,
+    },
+    /// Remove an account that has no keys. Its name and its id stay taken.
+    ///
+    /// The account must have no principals, or have been suspended for the last seven days.
     Remove {
         /// The name of the account.
         name: String,
@@ -69,6 +82,8 @@ pub(crate) async fn run(app: &App, command: AccountCommand) -> Result<(), CliErr
     match command {
         AccountCommand::Create(args) => create(app, args).await,
         AccountCommand::List => list(app).await,
+        AccountCommand::Suspend(args) => suspension::suspend(app, args).await,
+        AccountCommand::Resume { name } => suspension::resume(app, name).await,
         AccountCommand::Update { name, keys_max } => {
             let call = client.update_account(UpdateAccountRequest { name: name.clone(), keys_max });
             let reply = app.wait("changing the account", call).await?;
@@ -168,8 +183,19 @@ async fn list(app: &App) -> Result<(), CliError> {
     app.show(&json!({ "accounts": accounts.iter().map(account_json).collect::<Value>() }), |out| {
         let rows = accounts.iter().map(|it| {
             let keys = format!("{} of {}", it.keys, it.keys_max);
-            [it.name.clone(), it.id.clone(), keys, it.principals.to_string(), utc(it.created_ms)]
+            [
+                it.name.clone(),
+                it.id.clone(),
+                keys,
+                it.principals.to_string(),
+                utc(it.created_ms),
+                utc(it.suspended_ms),
+            ]
         });
-        writeln!(out, "{}", table(["NAME", "ID", "KEYS", "PRINCIPALS", "CREATED"], rows))
+        writeln!(
+            out,
+            "{}",
+            table(["NAME", "ID", "KEYS", "PRINCIPALS", "CREATED", "SUSPENDED"], rows)
+        )
     })
 }

@@ -3,14 +3,16 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conclave_analysis::account::CallerAccount;
 use conclave_input::{Limit, read_text};
+use conclave_inspect::all_pages;
 use conclave_kms::identity::{
     IdentityChange, IdentityRefusal, IssuerTerms, KEY_SET_BYTES_MAX, KeySet,
 };
 use conclave_proto::Feature;
 use conclave_proto::v1::{
-    EndIssuerSessionsRequest, IssuerInfo, ListIssuersRequest, PutIssuerRequest,
-    RemoveIssuerRequest, UnfollowIssuerRequest,
+    EndIssuerSessionsRequest, IssuerInfo, ListAccountsRequest, ListIssuersRequest,
+    PutIssuerRequest, RemoveIssuerRequest, UnfollowIssuerRequest,
 };
 use serde_json::{Value, json};
 
@@ -18,7 +20,7 @@ use super::key_source::{self, KeySourceArgs};
 use super::widening::ChangeArgs;
 use crate::{
     app::App,
-    commands::status::require_feature,
+    commands::status::{caller_account, require_feature},
     error::CliError,
     output::{or_dash, printable, table, with_meta},
 };
@@ -123,14 +125,46 @@ pub(crate) async fn run(app: &App, command: IssuerCommand) -> Result<(), CliErro
                 )
             })
         }
-        IssuerCommand::Remove { name } => {
-            let request = RemoveIssuerRequest { name: name.clone() };
-            let reply = app.wait("removing", app.client()?.remove_issuer(request)).await?;
-            app.show(&with_meta(json!({ "name": name }), &reply), |out| {
-                writeln!(out, "removed issuer {name}; its trusts and credentials have ended")
-            })
-        }
+        IssuerCommand::Remove { name } => remove(app, name).await,
     }
+}
+
+async fn remove(app: &App, name: String) -> Result<(), CliError> {
+    let accounts = fetch_trusting_accounts(app, &name).await;
+    let request = RemoveIssuerRequest { name: name.clone() };
+    let reply = app.wait("removing", app.client()?.remove_issuer(request)).await?;
+    let json = json!({ "name": name, "affected_accounts": accounts.as_ref().ok() });
+    app.show(&with_meta(json, &reply), |out| {
+        writeln!(out, "removed issuer {name}; its trusts and credentials have ended")?;
+        match &accounts {
+            Ok(names) if names.is_empty() => Ok(()),
+            Ok(names) => writeln!(
+                out,
+                "These further accounts have lost trusts: {}",
+                printable(&names.join(", "))
+            ),
+            Err(error) => writeln!(
+                out,
+                "Not listed: the further accounts that have lost trusts ({}).",
+                printable(&error.to_string())
+            ),
+        }
+    })
+}
+
+/// The names of the further accounts with a trust of `issuer`. A failure must not stop the removal.
+async fn fetch_trusting_accounts(app: &App, issuer: &str) -> Result<Vec<String>, CliError> {
+    if !matches!(caller_account(app).await?, CallerAccount::First { .. }) {
+        return Ok(Vec::new());
+    }
+    // An older node would ignore the filter.
+    require_feature(app, Feature::Suspensions).await?;
+    let client = app.client_without_request_id()?;
+    let request = ListAccountsRequest { trusting_issuer: issuer.to_owned(), ..Default::default() };
+    let accounts = app.wait("reading the trusts", all_pages(&client, request)).await?.items;
+    let mut names: Vec<_> = accounts.into_iter().map(|account| account.name).collect();
+    names.sort();
+    Ok(names)
 }
 
 pub(super) async fn find(app: &App, name: &str) -> Result<IssuerInfo, CliError> {

@@ -4,5 +4,6 @@ pub(crate) mod account;
 pub(crate) mod issuer;
 mod key_source;
 pub(crate) mod login;
+mod suspension;
 pub(crate) mod trust;
 pub(crate) mod widening;

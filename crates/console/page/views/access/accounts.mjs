@@ -19,7 +19,7 @@ export async function accounts(visit, options, marker) {
     table(
       items.toSorted((a, b) => a.name.localeCompare(b.name)),
       {
-        Account: (it) => h("strong", {}, it.name),
+        Account: (it) => [h("strong", {}, it.name), it.suspended_ms > 0 && [" ", badge("suspended", "warn")]],
         Id: (it) => mono(it.id),
         Keys: (it) => [
           `${number(it.keys)} of ${number(it.keys_max)} `,

@@ -57,8 +57,11 @@ pub(in crate::api) async fn accounts(
     call: Call,
     PageRequest { marker }: PageRequest,
 ) -> CallResult {
-    let page =
-        call.client().list_accounts(ListAccountsRequest { limit: None, marker }).await?.value;
+    let page = call
+        .client()
+        .list_accounts(ListAccountsRequest { limit: None, marker, ..Default::default() })
+        .await?
+        .value;
     let items = page.accounts.iter().map(account_json);
     Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))
 }

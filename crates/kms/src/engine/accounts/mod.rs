@@ -1,6 +1,7 @@
 //! The parts of a transaction that depend on accounts.
 
 mod owners;
+mod suspension;
 
 use std::borrow::Cow;
 

@@ -95,7 +95,10 @@ pub(crate) fn authorize(
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
     let shared = checks.iter().filter(|check| check.other_account.is_some());
     txn.shared_keys = shared.filter_map(Check::key_id).collect();
-    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+    match refusal {
+        Some(refusal) => Err(refusal.into()),
+        None => sharing::check_owners(txn, request.action(), &checks),
+    }
 }
 
 fn evaluate_with_approvals(

@@ -13,6 +13,27 @@ use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::{Action, Scope};
 use crate::model::key_ref::KeyRef;
+use crate::model::refusal::account::AccountRefusal;
+
+/// Refuses an allowed request for a shared key whose account is suspended. A grant can still end.
+pub(super) fn check_owners(
+    txn: &mut TxnBuilder<'_>,
+    action: Action,
+    checks: &[Check],
+) -> Result<(), Abort> {
+    if matches!(action, Action::RetireGrant | Action::RevokeGrant) {
+        return Ok(());
+    }
+    for check in checks.iter().filter(|check| check.other_account.is_some()) {
+        if let Some(key) = check.key()
+            && txn.find_suspended(key.account)?.is_some()
+        {
+            let resource = check.named.as_ref().unwrap_or(&check.resource).clone();
+            return Err(AccountRefusal::KeySuspended { resource }.into());
+        }
+    }
+    Ok(())
+}
 
 impl Check {
     /// The check of the key that a request for `action` names. `name` is the action in policies.

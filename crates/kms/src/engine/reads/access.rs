@@ -46,6 +46,13 @@ impl Reads<'_> {
         Ok(matches!(self.unguarded(record)?, Some((_, CachedRecord::Deleted))))
     }
 
+    /// Whether the principal `name` was deleted, or has ended with its account.
+    pub(crate) fn unguarded_has_ended(&self, name: &str) -> Result<bool, DecideError> {
+        let accounts = self.unguarded_accounts()?;
+        Ok(accounts.is_removed(accounts.account_of_name(name))
+            || self.unguarded_is_removed(name)?)
+    }
+
     /// Whether the caller's account has ever had a principal or a role of this name. `name` is NAME
     /// or role/NAME.
     pub(crate) fn is_taken(&mut self, name: &str) -> Result<bool, DecideError> {

@@ -59,6 +59,11 @@ impl<'a> CallerAccount<'a> {
 }
 
 impl Reads<'_> {
+    /// A reader for the listings of another account, whose guards belong to no transaction.
+    pub(crate) fn unguarded_copy_in(&self, account: Account) -> Self {
+        Self { account, ..self.unguarded_copy() }
+    }
+
     /// Also returns a removed account. Check the feature level first: an older node would stop at
     /// the guard.
     pub(crate) fn account(

@@ -9,6 +9,7 @@ use conclave_store::{ChildSet, Kind, RecordId};
 use super::{DOMAIN, Reads, misplaced};
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
+use crate::model::access::BuiltInRole;
 use crate::model::identity::issuer::Issuer;
 
 /// The limit on issuers, removed issuers included. Each token is compared with all issuers.
@@ -80,6 +81,25 @@ impl Reads<'_> {
             changed_ms: stored.changed_ms,
             account: self.account.to_stored(),
         })
+    }
+
+    /// Whether a role of the reader's further account has a live trust of the issuer `name`.
+    pub(crate) fn unguarded_has_trust_of(&self, name: &str) -> Result<bool, DecideError> {
+        let Some(issuer) = self.unguarded_issuer(self.issuer_record_id(name))? else {
+            return Ok(false);
+        };
+        let mut names = BuiltInRole::ALL.map(|role| role.name().to_owned()).to_vec();
+        let roles = ChildSet::new(self.account.parent(), Kind::Role);
+        for record in self.view.children(&roles, None, usize::MAX) {
+            names.extend(self.unguarded_message::<record::Role>(record)?.map(|role| role.name));
+        }
+        for role in &names {
+            let stored = self.unguarded_trusts(self.trusts_record_id(role))?;
+            if stored.trusts.iter().any(|trust| issuer.backs(trust)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) fn issuer_record_id(&self, name: &str) -> RecordId {

@@ -23,6 +23,7 @@ use conclave_audit::parameters::CALLER_ACCOUNT;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{Feature, audit, record};
 use conclave_seal::Keyring;
+use conclave_seal::kms::KmsContext;
 use conclave_store::limits::MAX_WRITES_PER_TXN;
 use conclave_store::{Kind, RecordId, RecordUse, TxnBody, Write};
 use prost::Message;
@@ -35,7 +36,7 @@ use super::idempotency::{IdempotencyRecord, WriteOutcome};
 use super::plan::{DecideError, Plan};
 use super::reads::{CallerAccount, Reads, RecordGuards, key_record_id};
 use super::response::Response;
-use crate::model::action::Action;
+use crate::model::action::{Action, USE_BY_SEAL};
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{DomainInfo, KeyId, KeyRef};
 use crate::model::key_state::check_usable;
@@ -190,7 +191,12 @@ impl<'a> TxnBuilder<'a> {
         if key.usage != usage {
             return Err(Refusal::KeyUsage { arn, usage: key.usage.name(), action }.into());
         }
-        if let Some(operation) = action.use_number() {
+        if let Some(mut operation) = action.use_number() {
+            if self.entry.encryption_context.iter().any(|pair| pair.name == KmsContext::EPOCH)
+                && Feature::Suspensions.is_in(self.reads.unguarded_feature_level())
+            {
+                operation |= USE_BY_SEAL;
+            }
             self.key_uses.push(RecordUse { record: key_record_id(key.id), operation });
         }
         Ok(())

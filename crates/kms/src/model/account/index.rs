@@ -40,6 +40,10 @@ impl AccountIndex {
         Some(&self.by_id.get(&account.further()?)?.name)
     }
 
+    pub(crate) fn is_removed(&self, account: Account) -> bool {
+        account.further().and_then(|id| self.by_id.get(&id)).is_some_and(|entry| entry.removed)
+    }
+
     pub(crate) fn contains(&self, id: AccountId) -> bool {
         self.by_id.contains_key(&id)
     }

@@ -5,6 +5,7 @@
 
 mod id_range;
 mod index;
+pub(crate) mod suspension;
 
 use std::borrow::Cow;
 

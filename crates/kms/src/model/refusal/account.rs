@@ -53,9 +53,19 @@ pub enum AccountRefusal {
     QuotaTooSmall { name: String, keys: u32 },
     #[error(
         "the account {name} still has keys ({keys}) or principals ({principals}). Its own people \
-         delete them; once the keys are destroyed, the last operator can delete itself"
+         delete them; once the keys are destroyed, the last operator can delete itself. After seven \
+         days of `conclave account suspend`, the principals are no obstacle"
     )]
     NotEmpty { name: String, keys: u32, principals: u32 },
+    #[error(
+        "the account {name} is suspended, so its people can only renew and revoke credentials. An \
+         operator of the first account can run `conclave account resume {name}`"
+    )]
+    Suspended { name: String },
+    #[error("the account {name} was removed, so its credentials never work again")]
+    Removed { name: String },
+    #[error("{resource} is unusable while its account is suspended; ask the cluster's operators")]
+    KeySuspended { resource: String },
 }
 
 impl AccountRefusal {
@@ -75,7 +85,10 @@ impl AccountRefusal {
             | Self::PrincipalLimit { .. }
             | Self::RoleLimit { .. }
             | Self::QuotaTooLarge { .. } => Exception::LimitExceeded,
-            Self::QuotaTooSmall { .. } | Self::NotEmpty { .. } => Exception::InvalidState,
+            Self::QuotaTooSmall { .. } | Self::NotEmpty { .. } | Self::KeySuspended { .. } => {
+                Exception::InvalidState
+            }
+            Self::Suspended { .. } | Self::Removed { .. } => Exception::AccessDenied,
         }
     }
 }

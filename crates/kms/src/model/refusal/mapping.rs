@@ -4,6 +4,7 @@ use conclave_policy::PolicyError;
 use conclave_proto::{RefusalCause, audit};
 
 use super::Refusal;
+use super::account::AccountRefusal;
 use super::certificate::CertificateRefusal;
 use super::exception::{Exception, GrpcCode, RefusalClass};
 use super::link::LinkRefusal;
@@ -164,7 +165,10 @@ impl Refusal {
         match self {
             Self::Certificate(refusal) => refusal.is_of_credential(),
             Self::Identity(refusal) => refusal.is_of_credential(),
-            Self::AccessKeyExpired { .. } => true,
+            Self::AccessKeyExpired { .. }
+            | Self::Account(AccountRefusal::Suspended { .. } | AccountRefusal::Removed { .. }) => {
+                true
+            }
             _ => false,
         }
     }

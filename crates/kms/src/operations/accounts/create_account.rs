@@ -114,6 +114,7 @@ impl WriteOperation for CreateAccount {
             keys_max: self.keys_max,
             created_ms: txn.now_ms,
             removed: false,
+            ..Default::default()
         })?;
         for operator in &self.operators {
             put_operator(txn, Account::Further(id), operator)?;
@@ -130,6 +131,7 @@ impl WriteOperation for CreateAccount {
             keys: 0,
             principals: self.operators.len() as u32,
             created_ms: outcome.now_ms,
+            ..Default::default()
         };
         Response::CreateAccount(v1::CreateAccountResponse { account: Some(account) })
     }

@@ -6,12 +6,15 @@
 mod add_account_operator;
 mod common;
 mod create_account;
+mod dependencies;
 mod list_accounts;
 mod remove_account;
+mod suspension;
 mod update_account;
 
 pub(crate) use add_account_operator::AddAccountOperator;
 pub(crate) use create_account::CreateAccount;
 pub(crate) use list_accounts::ListAccounts;
 pub(crate) use remove_account::RemoveAccount;
+pub(crate) use suspension::{ResumeAccount, SuspendAccount};
 pub(crate) use update_account::UpdateAccount;

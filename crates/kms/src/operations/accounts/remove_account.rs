@@ -1,15 +1,21 @@
-//! RemoveAccount: closes an account without keys and principals.
+//! RemoveAccount: closes an account without keys. Its principals have left, or it has been suspended
+//! for a week.
 //!
 //! The id and the name stay taken, because policies, grants and certificates may still contain them.
-//! The account's roles and trusts stay too, but admit nobody.
+//! The account's other records stay too, but admit nobody.
 
+use conclave_input::time::DAY_MS;
 use conclave_proto::record;
 use conclave_store::Kind;
 
 use super::common::{LiveAccount, describe_account, find_account};
+use crate::model::account::suspension::suspended_since_ms;
 use crate::model::refusal::account::AccountRefusal;
 use crate::operations::prelude::*;
 use crate::params::AccountName;
+
+/// The time for a team to object, as for the deletion of a key.
+const SUSPENSION_MS_MIN: u64 = 7 * DAY_MS;
 
 #[derive(Debug)]
 pub(crate) struct RemoveAccount {
@@ -25,7 +31,9 @@ impl RemoveAccount {
         let found = find_account(txn, &self.name)?;
         let keys = txn.reads.count(found.account, Kind::Key);
         let principals = txn.reads.count(found.account, Kind::Principal);
-        if keys > 0 || principals > 0 {
+        let is_abandoned = suspended_since_ms(&found.stored)
+            .is_some_and(|since_ms| since_ms + SUSPENSION_MS_MIN <= txn.now_ms);
+        if keys > 0 || principals > 0 && !is_abandoned {
             let name = found.stored.name;
             return Err(AccountRefusal::NotEmpty { name, keys, principals }.into());
         }

@@ -52,7 +52,7 @@ pub fn find_principal_refusal(
     certificate: &Identity,
 ) -> Result<Option<CertificateRefusal>, DecideError> {
     let reads = &mut TxnBuilder::new(ctx).reads;
-    if reads.unguarded_is_removed(certificate.name())? {
+    if reads.unguarded_has_ended(certificate.name())? {
         let name = certificate.name().to_owned();
         return Ok(Some(CertificateRefusal::PrincipalRemoved { name }));
     }

@@ -117,7 +117,7 @@ fn describe_entry(
             cause = found;
             state
         }
-        None if is_client && txn.reads.unguarded_is_removed(&entry.name)? => {
+        None if is_client && txn.reads.unguarded_has_ended(&entry.name)? => {
             CertificateState::PrincipalRemoved
         }
         None => CertificateState::Valid,

@@ -196,6 +196,7 @@ impl ReadOperation for AssumeRole {
                 IdentityRefusal::NotTrusted { principal, role: terms.role_arn.clone() }.into()
             );
         };
+        txn.check_own_account(self.action())?;
         if txn.reads.are_clients_held() {
             txn.entry.decided_by = vec!["clients:held".to_owned()];
             return Err(Refusal::ClientsHeld.into());

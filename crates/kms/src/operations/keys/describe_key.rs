@@ -37,7 +37,9 @@ impl ReadOperation for DescribeKey {
         if key.account != txn.account() {
             // Aliases, tags and pins have listings of their own, which no account can share.
             let metadata = key.metadata(&txn.domain_of(key.account));
-            let key_metadata = Some(v1::KeyMetadata { tags: Vec::new(), ..metadata });
+            let deletion_date_ms = txn.key_deletion_ms(&key)?;
+            let key_metadata =
+                Some(v1::KeyMetadata { tags: Vec::new(), deletion_date_ms, ..metadata });
             return Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata }));
         }
         let aliases = txn.reads.aliases_of(key.id)?;
@@ -57,6 +59,7 @@ pub(crate) fn describe_own_key(
     let pins = rules.iter().filter(|rule| rule.binds(key.id, &key.tags, names));
     let residency_rules = pins.map(|rule| rule.name.clone()).collect();
     let mut metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
+    metadata.deletion_date_ms = txn.key_deletion_ms(key)?;
     if metadata.aliases.iter().any(|alias| AliasName::service_in(alias).is_some()) {
         "AWS".clone_into(&mut metadata.key_manager);
     }

@@ -129,7 +129,11 @@ impl ReadOperation for ListStoredKeys {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let parent = find_parent(txn, &self.parent)?;
         let StoredKeyPage { found, next } = self.read_page(txn, parent.id)?;
-        let mut stored_keys: Vec<_> = found.iter().map(StoredKeyRecord::to_metadata).collect();
+        let mut stored_keys = Vec::with_capacity(found.len());
+        for stored in &found {
+            let deletion_date_ms = txn.stored_key_deletion_ms(parent.account, stored)?.unwrap_or(0);
+            stored_keys.push(v1::StoredKeyMetadata { deletion_date_ms, ..stored.to_metadata() });
+        }
         if !self.include_attributes {
             stored_keys.iter_mut().for_each(|listed| listed.attributes.clear());
         }

@@ -19,7 +19,8 @@ fn set_quota(name: &str, keys_max: u32) -> v1::UpdateAccountRequest {
 }
 
 fn list_accounts(service: &mut Service) -> Vec<v1::AccountInfo> {
-    let mut request = v1::ListAccountsRequest { limit: Some(1), marker: String::new() };
+    let mut request =
+        v1::ListAccountsRequest { limit: Some(1), marker: String::new(), ..Default::default() };
     let mut accounts = Vec::new();
     loop {
         let page: v1::ListAccountsResponse = service.call("aud", request.clone()).response();
@@ -50,6 +51,7 @@ fn an_account_begins_with_its_operators_and_a_retry_gets_the_same_id() {
         keys: 0,
         principals: 2,
         created_ms: NOW_MS,
+        ..Default::default()
     };
     assert!(id.len() == 12 && !id.starts_with('0'), "{id}");
     assert_eq!(account, expected);

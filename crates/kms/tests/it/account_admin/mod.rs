@@ -5,6 +5,7 @@ mod certificates;
 mod life;
 mod people;
 mod sessions;
+mod suspension;
 
 use conclave_kms::access::{BuiltInRole, Settings, built_in_role};
 use conclave_kms::identity::IdentityChange;
@@ -55,6 +56,14 @@ pub(crate) fn delete_principal(name: &str) -> v1::DeletePrincipalRequest {
 
 pub(crate) fn add_operator(name: &str, operator: &str) -> v1::AddAccountOperatorRequest {
     v1::AddAccountOperatorRequest { name: name.into(), operator: operator.into() }
+}
+
+pub(crate) fn suspend(name: &str) -> v1::SuspendAccountRequest {
+    v1::SuspendAccountRequest { name: name.into(), reason: "an incident".into() }
+}
+
+pub(crate) fn resume(name: &str) -> v1::ResumeAccountRequest {
+    v1::ResumeAccountRequest { name: name.into() }
 }
 
 /// A trust of the issuer `k8s`, which the share holders have signed for the further account `id`.

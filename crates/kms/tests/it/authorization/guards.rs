@@ -55,6 +55,8 @@ const TABLE: &[(&str, &str)] = &[
     ("ListAccounts", "ox"),
     ("UpdateAccount", "o"),
     ("AddAccountOperator", "o"),
+    ("SuspendAccount", "o"),
+    ("ResumeAccount", "o"),
     ("RemoveAccount", "o"),
     ("GetResidencyRules", "oax"),
     ("PutResidencyRules", "o"),

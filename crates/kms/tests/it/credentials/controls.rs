@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::kinds::CredentialKind;
 use super::trial::{ALLOW_ALL, Condition, OFFICE, Presented, ROLE, SUBJECT, Setting, Trial};
-use crate::account_admin::TEAM;
+use crate::account_admin::{TEAM, suspend};
 use crate::authorization::identity::{distrust, remove_issuer};
 use crate::certificates::{revoke, set_roles};
 use crate::common::{Service, pairs};
@@ -35,6 +35,8 @@ pub(super) enum Control {
     Restore,
     /// Of a backup that is older than the credential.
     OlderRestore,
+    /// Of the further account.
+    Suspension,
 }
 
 /// What a control does to a credential.
@@ -133,6 +135,7 @@ impl Control {
                 deny(trial, json!({ "NotIpAddress": { "aws:SourceIp": OFFICE } }));
             }
             (Self::Restore, _) => trial.service.mark_recovery(),
+            (Self::Suspension, _) => trial.administer(suspend("team")),
             (Self::OlderRestore, _) => {
                 trial.service.store = trial.earlier.clone();
                 trial.service.mark_recovery();

@@ -16,7 +16,7 @@ use self::controls::{Control, Limit, Verdict};
 use self::kinds::CredentialKind;
 use self::trial::{Setting, Trial};
 
-const COLUMNS: [Control; 8] = [
+const COLUMNS: [Control; 9] = [
     Control::RemovedPrincipal,
     Control::Revocation,
     Control::RemovedRole,
@@ -25,31 +25,32 @@ const COLUMNS: [Control; 8] = [
     Control::Network,
     Control::Restore,
     Control::OlderRestore,
+    Control::Suspension,
 ];
 
 #[rustfmt::skip]
 fn expected_row(kind: CredentialKind) -> ([Verdict; COLUMNS.len()], Limit) {
     use CredentialKind::*;
     match kind {
-        //                    removed   revo-    removed                second                           older      rate
-        //                    principal cation   role     approvals     factor      network     restore  restore    limit
-        RootCertificate =>   ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Works],    Apart),
-        IssuedCertificate => ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Refused],  Apart),
-        AccessKey =>         ([Refused, Refused, Refused, AtUse,        Refused,    AtUse,      Works,   Refused],  Anonymous),
+        //                    removed   revo-    removed                second                           older    suspended  rate
+        //                    principal cation   role     approvals     factor      network     restore  restore  account    limit
+        RootCertificate =>   ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Works,   Refused],  Apart),
+        IssuedCertificate => ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Refused, Refused],  Apart),
+        AccessKey =>         ([Refused, Refused, Refused, AtUse,        Refused,    AtUse,      Works,   Refused, Refused],  Anonymous),
         // AWS would not wait for approvals.
-        XksAccessKey =>      ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Works,   Refused],  Anonymous),
+        XksAccessKey =>      ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Works,   Refused, Refused],  Anonymous),
         // A trust authorizes the exchange. The role's policies then apply to the session.
-        WebIdentityToken =>  ([Refused, Refused, Refused, Works,        Works,      Works,      Works,   Works],    Anonymous),
+        WebIdentityToken =>  ([Refused, Refused, Refused, Works,        Works,      Works,      Works,   Works,   Refused],  Anonymous),
         // Any approver could be behind a session.
-        Session =>           ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Refused, Refused],  Apart),
-        EnrolmentToken =>    ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused],  Apart),
-        ReplacementToken =>  ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused],  Apart),
+        Session =>           ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Refused, Refused, Refused],  Apart),
+        EnrolmentToken =>    ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused, Refused],  Apart),
+        ReplacementToken =>  ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused, Refused],  Apart),
         // The settings name an approver, so it needs no role. An approval of an approval is not stored.
-        Approval =>          ([Refused, Refused, Works,   Works,        AtCreation, AtCreation, Refused, Refused],  Ordinary),
-        SecondPerson =>      ([Refused, Refused, Refused, Works,        AtCreation, AtCreation, Refused, Refused],  Ordinary),
+        Approval =>          ([Refused, Refused, Works,   Works,        AtCreation, AtCreation, Refused, Refused, Works],    Ordinary),
+        SecondPerson =>      ([Refused, Refused, Refused, Works,        AtCreation, AtCreation, Refused, Refused, Refused],  Ordinary),
         // Share holders and linked domains are no principals, so no role and no policy reaches them.
-        ShareSignatures =>   ([Works,   Refused, Works,   Works,        Works,      Works,      Refused, Refused],  Ordinary),
-        LinkedDomain =>      ([Refused, Refused, Works,   Works,        Works,      Works,      Refused, Refused],  Ordinary),
+        ShareSignatures =>   ([Works,   Refused, Works,   Works,        Works,      Works,      Refused, Refused, Works],    Ordinary),
+        LinkedDomain =>      ([Refused, Refused, Works,   Works,        Works,      Works,      Refused, Refused, Works],    Ordinary),
     }
 }
 
@@ -84,6 +85,10 @@ fn compare_with_table(kinds: &[CredentialKind], setting: Setting) {
         let mut trial = Trial::new(*kind, setting);
         for (control, expected) in COLUMNS.into_iter().zip(verdicts) {
             let (found, reason) = control.judge(&mut trial);
+            // The suspension of a team does not reach the first account.
+            let is_spared =
+                matches!(control, Control::Suspension) && setting == Setting::FirstAccount;
+            let expected = if is_spared { Works } else { expected };
             if found != expected {
                 writeln!(differences, "{kind:?}, {control:?}: {found:?} {reason}").unwrap();
             }

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::resources::{
     ALLOW_ALL, EMPTY_ROLE, Keys, PERSON, SPARE, TRUSTING_ROLE, grant, policy_for,
 };
-use crate::account_admin::{add_operator, new_principal};
+use crate::account_admin::{add_operator, new_principal, resume, suspend};
 use crate::authorization::identity::{distrust, remove_issuer, token, trust};
 use crate::certificates::set_roles;
 use crate::common::{Service, decrypt, encrypt, pairs};
@@ -345,6 +345,8 @@ impl Attempts {
     fn add_accounts(&mut self, service: &mut Service) {
         self.add(v1::UpdateAccountRequest { name: "team".to_owned(), keys_max: 7 });
         self.add(v1::RemoveAccountRequest { name: "empty".to_owned() });
+        self.add(suspend("team"));
+        self.add(resume("team"));
         self.add(add_operator("team", "team.repair"));
         self.add_as(Meaning::NeverAlone, add_operator("team", "team.uma"));
         self.add_as(Meaning::NeverAlone, token_request("team.guest", "operator"));

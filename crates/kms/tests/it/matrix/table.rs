@@ -143,6 +143,8 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "ListAccounts",
     "UpdateAccount",
     "AddAccountOperator",
+    "SuspendAccount",
+    "ResumeAccount",
     "RemoveAccount",
     "GetResidencyRules",
     "PutResidencyRules",

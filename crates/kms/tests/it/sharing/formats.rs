@@ -23,7 +23,14 @@ fn golden_accounts() {
         removed: true,
     };
     check(&record::AccountIndex { entries: vec![entry] }, &["0a150a", DIGITS, "12017018032001"]);
-    let account = record::Account { id, name, keys_max: 3, created_ms: 4, removed: true };
+    let account = record::Account {
+        id,
+        name,
+        keys_max: 3,
+        created_ms: 4,
+        removed: true,
+        ..Default::default()
+    };
     check(&account, &["0a", DIGITS, "120170180320042801"]);
 }
 

@@ -85,7 +85,7 @@ fn the_first_account_gets_the_refusals_of_a_domain_without_accounts() {
 }
 
 #[test]
-fn accounts_add_no_guard_to_the_use_of_an_own_key() {
+fn the_use_of_an_own_key_guards_only_the_callers_account_in_addition() {
     let guards = |mut service: Service, administrator, user| {
         let key = TeamKey::create(&mut service, administrator);
         let caller = service.caller(user);
@@ -95,7 +95,9 @@ fn accounts_add_no_guard_to_the_use_of_an_own_key() {
     };
     let alone = guards(Service::new(), "ada", "uma");
     assert_eq!(guards(teams(), "ada", "uma"), alone);
-    assert_eq!(guards(teams(), "pay.ada", "pay.uma"), alone);
+    let mut of_team = guards(teams(), "pay.ada", "pay.uma");
+    of_team.remove(of_team.iter().position(|kind| *kind == Kind::Account).unwrap());
+    assert_eq!(of_team, alone);
 }
 
 #[test]
