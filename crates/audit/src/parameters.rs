@@ -12,8 +12,13 @@ pub const TARGET_KEY_ID: &str = "TargetKeyId";
 pub const PROXY_ADDRESS: &str = "ProxyAddress";
 /// The 12 digits of the caller's account. Absent for a caller of the first account.
 pub const CALLER_ACCOUNT: &str = "CallerAccount";
-/// The 12 digits of the further account in which a caller of the first account has acted.
+/// The 12 digits of the further account in which a caller of the first account has acted, or
+/// [`ALL_ACCOUNTS`].
 pub const ACCOUNT: &str = "Account";
+/// The value of [`ACCOUNT`] in a change that binds every account.
+pub const ALL_ACCOUNTS: &str = "*";
+/// The ARN of a ciphertext's or a grant token's key, if the caller must not learn its account.
+pub const UNSHARED_KEY: &str = "UnsharedKey";
 /// The domain that gets a replica.
 pub const REPLICA_REGION: &str = "ReplicaRegion";
 /// The number of versions of a key that leave for a linked domain.

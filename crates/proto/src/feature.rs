@@ -92,6 +92,8 @@ define_features! {
     ExpiringAccessKeys: 16, "a lifetime for access keys";
     /// An older node would serve a suspended account. A key's last use also tells if it was a seal's.
     Suspensions: 17, "the suspension of an account";
+    /// The entry of a refusal names the owner of a foreign key. An older node would show that to the caller.
+    TrueKeyAccounts: 18, "the true account of a refused key";
 }
 
 impl Feature {

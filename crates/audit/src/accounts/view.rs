@@ -2,11 +2,17 @@
 
 use conclave_proto::audit::{AccessCheck, ApprovalSignature, ConditionValue, Entry, Outcome, Pair};
 
+use super::domain_changes::is_common_parameter;
 use super::explanation::{has_parts, keep_part};
-use super::{caller_account, changes_account, concerns, is_recovery, key_account, key_accounts};
+use super::{
+    caller_account, changes_account, concerns, is_recovery, key_account, key_accounts,
+    replace_resource,
+};
 use crate::annotation::USER_AGENT;
 use crate::entry::VALUES_OMITTED;
-use crate::parameters::{CALLER_ACCOUNT, PROXY_ADDRESS, Step, TOKEN_APPROVERS};
+use crate::parameters::{
+    ACCOUNT, ALL_ACCOUNTS, CALLER_ACCOUNT, PROXY_ADDRESS, Step, TOKEN_APPROVERS, UNSHARED_KEY,
+};
 use crate::subject::SESSION_NAME;
 
 /// Stands in `decided_by` for the statements of another account.
@@ -38,10 +44,22 @@ impl AccountView {
     /// filter would reveal the hidden parts.
     pub fn show(&self, entry: Entry) -> Option<Entry> {
         if caller_account(&entry) == Some(self.account.as_str()) {
-            return Some(self.hide_approvers(self.hide_other_keys(entry)));
+            return Some(self.hide_approvers(self.hide_other_keys(self.hide_owner(entry))));
         }
         let is_visible = entry.time_ms >= self.since_ms && concerns(&entry, &self.account);
         is_visible.then(|| self.hide_caller(&entry))
+    }
+
+    /// Gives a key that is not shared with the caller the ARN that a missing key would have.
+    fn hide_owner(&self, mut entry: Entry) -> Entry {
+        if let Some(position) = entry.parameters.iter().position(|pair| pair.name == UNSHARED_KEY) {
+            let arn = entry.parameters.remove(position).value;
+            let owner = key_account(&arn).unwrap_or_default();
+            let assumed =
+                arn.replace(&format!(":{owner}:key/"), &format!(":{}:key/", self.account));
+            replace_resource(&mut entry, &arn, &assumed);
+        }
+        entry
     }
 
     /// Removes the policies of other accounts' keys from the entry of an own caller.
@@ -96,10 +114,14 @@ impl AccountView {
             && (is_success
                 || checks.iter().any(|check| has_parts(&check.explanation))
                 || !has_other_keys && entry.decided_by.iter().any(|it| is_key_reason(it)));
+        let binds_all = changes_account(entry, ALL_ACCOUNTS);
         let changes_account = changes_account(entry, &self.account);
         let caller_account = caller_account(entry).unwrap_or(&self.first_account);
 
-        let resources = entry.resources.iter().filter(|it| changes_account || is_own(it));
+        let resources = entry
+            .resources
+            .iter()
+            .filter(|it| changes_account || is_own(it) || binds_all && it.starts_with("issuer/"));
         let mut shown = Entry {
             time_ms: entry.time_ms,
             principal: anonymous_name(caller_account),
@@ -124,6 +146,11 @@ impl AccountView {
         if is_recovery(entry) {
             let step = Step::of(entry).map(Step::to_parameter);
             shown.parameters.extend(step.map(|(name, value)| Pair { name: name.into(), value }));
+        } else if binds_all {
+            let is_common = |pair: &&Pair| {
+                pair.name == ACCOUNT || is_common_parameter(&entry.action, &pair.name)
+            };
+            shown.parameters = entry.parameters.iter().filter(is_common).cloned().collect();
         } else if (is_shared || is_success) && !has_other_keys {
             let of_request = |pair: &&Pair| !CALLER_PARAMETERS.contains(&pair.name.as_str());
             shown.parameters = entry.parameters.iter().filter(of_request).cloned().collect();

@@ -14,7 +14,7 @@ use crate::export::json::Bytes;
 /// The first bytes of an event. A syslog header may precede these bytes.
 const EVENT_START: &str = r#"{"eventTime":"#;
 
-/// Collects the chain positions of events, with 24 bytes of memory for each event.
+/// Collects the chain positions of events, with 32 bytes of memory for each event.
 #[derive(Debug, Default)]
 pub struct GapFinder {
     links: Vec<Link>,
@@ -22,12 +22,28 @@ pub struct GapFinder {
     shape: Shape,
 }
 
-/// An event's index, and the first bytes of the chain hashes before and after the event.
+/// An event's index, the first bytes of its chain hash, and what precedes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Link {
     index: u64,
-    previous_hash: [u8; 8],
     hash: [u8; 8],
+    predecessor: Predecessor,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Predecessor {
+    /// The first bytes of the preceding entry's hash.
+    Hash([u8; 8]),
+    /// The event is a further account's first from this index on.
+    CoversFrom(u64),
+}
+
+impl Link {
+    /// The copies of a further account's event differ if their listings began at different indexes.
+    fn repeats(self, other: Self) -> bool {
+        let is_of_account = matches!(self.predecessor, Predecessor::CoversFrom(_));
+        self == other || is_of_account && self.index == other.index && self.hash == other.hash
+    }
 }
 
 /// The result of a search for gaps.
@@ -62,7 +78,8 @@ struct Event {
 struct ChainPosition {
     index: u64,
     hash: Bytes<32>,
-    previous_hash: Bytes<32>,
+    previous_hash: Option<Bytes<32>>,
+    covers_from: Option<u64>,
 }
 
 impl GapFinder {
@@ -78,11 +95,13 @@ impl GapFinder {
             self.shape = Shape::CloudTrail;
         }
         let prefix = |hash: Bytes<32>| std::array::from_fn(|byte| hash.0[byte]);
-        self.links.push(Link {
-            index: position.index,
-            previous_hash: prefix(position.previous_hash),
-            hash: prefix(position.hash),
-        });
+        let by_hash = position.previous_hash.map(prefix).map(Predecessor::Hash);
+        let Some(predecessor) = by_hash.or(position.covers_from.map(Predecessor::CoversFrom))
+        else {
+            self.unreadable += 1;
+            return;
+        };
+        self.links.push(Link { index: position.index, predecessor, hash: prefix(position.hash) });
     }
 
     /// The number of lines so far with a readable event.
@@ -100,13 +119,20 @@ impl GapFinder {
         let mut last: Option<Link> = None;
         for link in self.links {
             match last {
-                Some(last) if last == link => report.duplicates += 1,
+                Some(last) if link.repeats(last) => report.duplicates += 1,
                 Some(last) if last.index == link.index => report.conflicts.push(link.index),
                 _ => {
                     report.events += 1;
-                    if link.index > report.end {
+                    if let Predecessor::CoversFrom(first) = link.predecessor {
+                        // Only another copy of this event can show that nothing lies before it.
+                        report.missing.extend(
+                            (first > report.end).then(|| report.end..link.index.saturating_add(1)),
+                        );
+                    } else if link.index > report.end {
                         report.missing.push(report.end..link.index);
-                    } else if last.is_some_and(|last| last.hash != link.previous_hash) {
+                    } else if last
+                        .is_some_and(|last| Predecessor::Hash(last.hash) != link.predecessor)
+                    {
                         report.conflicts.push(link.index);
                     }
                 }

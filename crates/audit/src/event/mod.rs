@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
 use conclave_proto::audit::{Entry, Outcome, Pair};
+use conclave_proto::v1::ListAuditResponse;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -23,6 +24,7 @@ use crate::accounts::{caller_account, key_account};
 use crate::action::AuditAction;
 use crate::annotation::is_annotation;
 use crate::export::DecryptedEntry;
+use crate::parameters::{UNSHARED_KEY, parameter};
 use crate::utc::Utc;
 
 mod cloudtrail;
@@ -40,10 +42,23 @@ pub const EVENT_BYTES_LIMITS: RangeInclusive<u64> = 8_000..=1 << 20;
 pub struct EventSource {
     /// The name of the log: `conclave/<cluster>/<domain>`.
     pub origin: String,
-    /// The number of the domain's first account.
+    /// The number of the domain's first account, or of the further account whose events these are.
     pub account: String,
     /// The choice of the receiver.
     pub shape: Shape,
+}
+
+/// A whole entry with its place in the log.
+struct PlacedEntry<'a> {
+    entry: &'a Entry,
+    index: u64,
+    time_ms: u64,
+    log_index: u64,
+    position: u32,
+    hash: &'a Hash,
+    /// The member from which a receiver learns whether it has the preceding event.
+    predecessor: (&'static str, Value),
+    recipient_account: &'a str,
 }
 
 /// The members of a CloudTrail record, in the order of the output.
@@ -99,8 +114,44 @@ impl EventSource {
         previous_hash: &Hash,
         bytes_max: usize,
     ) -> String {
-        let entry = self.visible_part(&decrypted.entry);
-        let whole = self.event(decrypted, &entry, previous_hash);
+        let DecryptedEntry { index, data, hash, entry, .. } = decrypted;
+        let placed = PlacedEntry {
+            entry,
+            index: *index,
+            time_ms: data.time_ms,
+            log_index: data.log_index,
+            position: data.position,
+            hash,
+            predecessor: ("previousHash", json!(hex::encode(previous_hash))),
+            recipient_account: self.recipient_account(entry),
+        };
+        self.encode_placed(&placed, bytes_max)
+    }
+
+    /// Like [`Self::encode_within`], for the listing of the further account `self.account`, which has
+    /// no other entry from the index `covers_from` up to this one. `None` if `listed` has no hash.
+    pub fn encode_listed(
+        &self,
+        listed: &ListAuditResponse,
+        covers_from: u64,
+        bytes_max: usize,
+    ) -> Option<String> {
+        let placed = PlacedEntry {
+            entry: listed.entry.as_ref()?,
+            index: listed.index,
+            time_ms: listed.time_ms,
+            log_index: listed.log_index,
+            position: listed.position,
+            hash: listed.hash.as_slice().try_into().ok()?,
+            predecessor: ("coversFrom", json!(covers_from)),
+            recipient_account: &self.account,
+        };
+        Some(self.encode_placed(&placed, bytes_max))
+    }
+
+    fn encode_placed(&self, placed: &PlacedEntry<'_>, bytes_max: usize) -> String {
+        let entry = self.visible_part(placed.entry);
+        let whole = self.event(placed, &entry);
         let mut line = to_line(&whole);
         let original_bytes = line.len();
         if original_bytes <= bytes_max {
@@ -111,7 +162,7 @@ impl EventSource {
         let first_limits = compact.as_ref().map(|_| Limits::NONE);
         for limits in first_limits.into_iter().chain(Limits::descending(bytes_max)) {
             let short = limits.apply(compact.as_ref().unwrap_or(&entry));
-            let mut event = self.event(decrypted, &short.entry, previous_hash);
+            let mut event = self.event(placed, &short.entry);
             let members = match self.shape {
                 Shape::Conclave => json!(short.members),
                 // One parameter can appear in several members.
@@ -136,17 +187,12 @@ impl EventSource {
         entry
     }
 
-    /// The event with the contents of `entry`, at the place of `decrypted` in the chain.
-    fn event<'a>(
-        &'a self,
-        decrypted: &DecryptedEntry,
-        entry: &'a Entry,
-        previous_hash: &Hash,
-    ) -> Event<'a> {
-        let event = self.default_event(decrypted, entry, previous_hash);
+    /// The event with the contents of `entry`, at the place of `placed` in the chain.
+    fn event<'a>(&'a self, placed: &PlacedEntry<'_>, entry: &'a Entry) -> Event<'a> {
+        let event = self.default_event(placed, entry);
         match self.shape {
             Shape::Conclave => event,
-            Shape::CloudTrail => self.respell(event, entry, decrypted),
+            Shape::CloudTrail => self.respell(event, entry, placed),
         }
     }
 
@@ -155,14 +201,14 @@ impl EventSource {
         &self,
         mut event: Event<'a>,
         entry: &'a Entry,
-        decrypted: &DecryptedEntry,
+        placed: &PlacedEntry<'_>,
     ) -> Event<'a> {
-        let time_ms = decrypted.data.time_ms;
+        let time_ms = placed.time_ms;
         event.additional_event_data["action"] = json!(entry.action);
         event.additional_event_data["timeMs"] = json!(time_ms);
         if let Value::Object(identity) = &mut event.user_identity {
             identity.retain(|_, value| *value != "");
-            identity.insert("accountId".to_owned(), json!(self.caller_account(&decrypted.entry)));
+            identity.insert("accountId".to_owned(), json!(self.caller_account(placed.entry)));
         }
         Event {
             event_time: cloudtrail::event_time(time_ms),
@@ -180,25 +226,20 @@ impl EventSource {
         }
     }
 
-    fn default_event<'a>(
-        &'a self,
-        decrypted: &DecryptedEntry,
-        entry: &'a Entry,
-        previous_hash: &Hash,
-    ) -> Event<'a> {
+    fn default_event<'a>(&'a self, placed: &PlacedEntry<'_>, entry: &'a Entry) -> Event<'a> {
         // The accounts come from the whole entry, because `entry` may be shortened.
-        let DecryptedEntry { index, data, hash, entry: whole, .. } = decrypted;
+        let PlacedEntry { index, hash, entry: whole, predecessor: (link, before), .. } = placed;
         let domain = self.origin.rsplit('/').next().unwrap_or_default();
         let is_by_node = cloudtrail::is_by_node(entry);
         let source = entry.source_address.parse::<SocketAddr>();
         Event {
-            event_time: Utc(data.time_ms).to_string(),
+            event_time: Utc(placed.time_ms).to_string(),
             additional_event_data: json!({
                 "log": self.origin,
                 "index": index,
                 "hash": hex::encode(hash),
-                "previousHash": hex::encode(previous_hash),
-                "revision": format!("{domain}:{}:{}", data.log_index, data.position),
+                (*link): before,
+                "revision": format!("{domain}:{}:{}", placed.log_index, placed.position),
                 "node": entry.node,
                 "nodeRegion": entry.region,
                 "decidedBy": entry.decided_by,
@@ -229,7 +270,7 @@ impl EventSource {
             resources: entry.resources.iter().map(|name| self.resource(whole, name)).collect(),
             event_type: if is_by_node { "AwsServiceEvent" } else { "AwsApiCall" },
             management_event: None,
-            recipient_account_id: self.recipient_account(whole).to_owned(),
+            recipient_account_id: placed.recipient_account.to_owned(),
             service_event_details: None,
             event_category: None,
         }
@@ -248,7 +289,9 @@ impl EventSource {
     /// The first account can name any number in a request that fails, also in a domain without
     /// further accounts. Such an event stays with the first account.
     fn resource_account<'a>(&'a self, entry: &'a Entry, name: &'a str) -> &'a str {
-        let is_credible = caller_account(entry).is_some() || entry.outcome() == Outcome::Success;
+        let is_credible = caller_account(entry).is_some()
+            || entry.outcome() == Outcome::Success
+            || parameter(entry, UNSHARED_KEY) == Some(name);
         let named = key_account(name).filter(|it| is_credible && it.len() == self.account.len());
         named.unwrap_or_else(|| self.caller_account(entry))
     }

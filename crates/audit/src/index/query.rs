@@ -7,6 +7,7 @@ use conclave_proto::audit::{Entry, Outcome};
 use super::terms::Term;
 use crate::accounts::{caller_account, concerns};
 use crate::action::{ActionName, AuditAction};
+use crate::parameters::ALL_ACCOUNTS;
 
 /// The limit for `more_resources` in a request: above the number of a key's aliases.
 pub const MORE_RESOURCES_MAX: usize = 64;
@@ -101,7 +102,8 @@ impl Query {
         }
         if let Some(account) = self.further_account.as_ref().filter(|id| !id.is_empty()) {
             let recovery = Term::Action(RECOVER_DOMAIN.as_bytes());
-            clauses.push(vec![Term::Account(account.as_bytes()), recovery]);
+            let for_all = Term::Account(ALL_ACCOUNTS.as_bytes());
+            clauses.push(vec![Term::Account(account.as_bytes()), for_all, recovery]);
         }
         if self.emergency {
             clauses.push(vec![Term::TemporaryRole, Term::Action(REQUEST_ROLE.as_bytes())]);

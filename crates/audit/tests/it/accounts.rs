@@ -1,6 +1,7 @@
 //! What each account sees of the one log: listings, their cost, and events.
 
 use conclave_audit::accounts::{AccountView, OTHER_ACCOUNT, caller_account, explanation_part};
+use conclave_audit::event::gaps::GapFinder;
 use conclave_audit::event::{EventSource, Shape};
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::index::{Host, Index, Indexer, MemoryHost, Query};
@@ -9,6 +10,7 @@ use conclave_audit::{check_entry, encode_entry};
 use conclave_proto::audit::{
     AccessCheck, Approval, ApprovalSignature, ConditionValue, Entry, Outcome,
 };
+use conclave_proto::v1::ListAuditResponse;
 use serde_json::Value;
 
 use crate::common::{exported, head, origin, pair};
@@ -259,4 +261,32 @@ fn an_event_names_both_accounts() {
         assert_eq!(accounts(of_first.clone()), [FIRST, OWNER]);
         assert_eq!(accounts(Entry { outcome: Outcome::Refused.into(), ..of_first }), [FIRST; 2]);
     }
+}
+
+#[test]
+fn the_events_of_an_account_show_a_loss_but_not_the_entries_of_others() {
+    let source = EventSource {
+        origin: "conclave/a/eu".into(),
+        account: OWNER.into(),
+        shape: Shape::Conclave,
+    };
+    let check = |events: &[(u64, u64)]| {
+        let mut finder = GapFinder::default();
+        for &(covers_from, index) in events {
+            let listed = ListAuditResponse {
+                index,
+                entry: show(OWNER, &shared_use()),
+                hash: vec![index as u8; 32],
+                ..Default::default()
+            };
+            finder.push_line(&source.encode_listed(&listed, covers_from, usize::MAX).unwrap());
+        }
+        let mut report = finder.finish(0..1);
+        assert!(report.conflicts.is_empty() && report.missing.len() <= 1, "{report:?}");
+        (report.missing.pop(), report.duplicates)
+    };
+    assert_eq!(check(&[(0, 5), (6, 9), (10, 20)]), (None, 0));
+    assert_eq!(check(&[(0, 5), (10, 20)]), (Some(6..21), 0));
+    assert_eq!(check(&[(6, 9)]), (Some(0..10), 0));
+    assert_eq!(check(&[(9, 9), (10, 20), (0, 5), (6, 9)]), (None, 1));
 }

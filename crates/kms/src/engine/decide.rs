@@ -83,6 +83,12 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
         Ok(_) => false,
         Err(refusal) => lacks_credential(&txn, request, refusal)?,
     };
+    match &reply {
+        // Skips the uses of keys, which must stay cheap.
+        Ok(_) if request.action().scope() != Scope::Domain => {}
+        Ok(_) => txn.add_bound_accounts()?,
+        Err(_) => txn.add_key_owner(&request.audit_fields(txn.domain).targets)?,
+    }
     let plan = txn.finish(request.fingerprint(), reply)?;
     Ok(Decision::Plan(Plan { refuses_credential, ..plan }))
 }

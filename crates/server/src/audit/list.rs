@@ -7,11 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_audit::accounts::AccountView;
-use conclave_audit::action::AuditAction;
+use conclave_audit::accounts::{self, AccountView};
 use conclave_audit::packed::{is_packed, unpack};
 use conclave_proto::audit::ChainEntry;
-use conclave_proto::v1::{ListAuditProgress, ListAuditResponse};
+use conclave_proto::v1::{AuditRange, ListAuditProgress, ListAuditResponse};
 use tokio::sync::mpsc;
 
 use crate::audit::filter::Filter;
@@ -48,7 +47,8 @@ pub(crate) async fn stream_list(
     let first = filter.first.max(hosted.audit_start()?.head.size).min(size);
     let (mut rest, mut left) = (first..size, filter.limit);
     let mut reported = Instant::now();
-    report_progress(filter, size - first, send).await?;
+    let searched = Some(AuditRange { first, end: size });
+    report_progress(filter, ListAuditProgress { remaining: size - first, searched }, send).await?;
     while !rest.is_empty() {
         let candidates = read.candidates(&filter.query, rest, filter.newest_first).await?;
         rest = candidates.rest;
@@ -76,7 +76,8 @@ pub(crate) async fn stream_list(
                     (None, true) => range.start - first,
                     (None, false) => size - range.end,
                 };
-                report_progress(filter, remaining, send).await?;
+                report_progress(filter, ListAuditProgress { remaining, searched: None }, send)
+                    .await?;
             }
         }
     }
@@ -104,19 +105,20 @@ fn select(
         None => Some(entry),
     };
     let Some(entry) = shown else { return Ok(None) };
-    Ok(filter.query.matches(time_ms, &entry).then_some(ListAuditResponse {
+    Ok(filter.query.matches(time_ms, &entry).then(|| ListAuditResponse {
         index,
         time_ms,
         log_index,
         position,
         entry: Some(entry),
         progress: None,
+        hash: chain_entry.hash.to_vec(),
     }))
 }
 
-/// False if the encoded entry names neither `account` nor a recovery, as every entry of an
-/// [`AccountView`] does. Most entries in a small account's blocks belong to others, and verifying
-/// and decoding them would take most of a search's time.
+/// False if the encoded entry cannot be in the [`AccountView`] of `account`. Most entries in a small
+/// account's blocks belong to others, and verifying and decoding them would take most of a search's
+/// time.
 fn may_concern(read: &AuditRead, chain_entry: &ChainEntry, account: &str) -> bool {
     let decrypt = |it| read.hosted.with_keyring(|keyring| keyring?.decrypt_opening(it));
     // The full decryption reports an unreadable entry.
@@ -126,20 +128,18 @@ fn may_concern(read: &AuditRead, chain_entry: &ChainEntry, account: &str) -> boo
         unpacked => unpacked.flatten(),
     };
     let encoded = unpacked.as_deref().unwrap_or(opening.expose());
-    [account, AuditAction::RecoverDomain.name()].into_iter().map(str::as_bytes).any(|text| {
-        encoded.windows(text.len()).any(|window| window[0] == text[0] && window == text)
-    })
+    accounts::may_concern(encoded, account)
 }
 
 async fn report_progress(
     filter: &Filter,
-    remaining: u64,
+    progress: ListAuditProgress,
     send: &Sender,
 ) -> Result<(), RequestError> {
     if !filter.wants_progress {
         return Ok(());
     }
-    let progress = Some(ListAuditProgress { remaining });
+    let progress = Some(progress);
     send_response(send, ListAuditResponse { progress, ..Default::default() }).await
 }
 

@@ -9,14 +9,14 @@ use std::{
 
 use clap::Args;
 use conclave_audit::{
-    Hash,
+    Hash, Origin,
     event::{EVENT_BYTES_LIMITS, EventSource, Shape, gaps::GapFinder},
     export::Line,
 };
 use conclave_inspect::audit::ExportStream;
 use conclave_proto::{
     audit::AuditCursor,
-    v1::{AuditHeadRequest, ExportAuditRequest},
+    v1::{AuditHeadRequest, ExportAuditRequest, ListAuditRequest, StatusRequest},
 };
 use serde_json::{Value, json};
 
@@ -183,14 +183,23 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
 pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError> {
     let range = args.range.check()?;
     let bytes_max = args.event_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
+    let reader = app.client_without_request_id()?.only_open();
+    let status = reader.status(StatusRequest { local_only: true }).await?.value;
+    if !status.caller_account.is_empty() {
+        let origin = Origin::new(&status.cluster, &status.domain)
+            .map_err(|_| CliError::Protocol("the name of the domain is malformed"))?;
+        let source = EventSource {
+            origin: origin.as_str().to_owned(),
+            account: status.caller_account,
+            shape: args.shape,
+        };
+        return print_account_events(app, &source, range, bytes_max).await;
+    }
     let (client, request) =
         (app.client()?, ExportAuditRequest { first: range.from, ..Default::default() });
     let (header, mut stream) = ExportStream::request(&client, request).await?;
     if header.first != range.from {
-        return Err(CliError::NotDone(format!(
-            "the entries before {0} are archived; begin with --from {0}",
-            header.first
-        )));
+        return Err(archived_before(header.first));
     }
     let mut previous_hash = Hash::try_from(header.previous_hash.as_slice())
         .map_err(|_| CliError::Protocol("the export's header is malformed"))?;
@@ -210,4 +219,48 @@ pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError>
         app.print_note(&format!("warning: --to {to}: the log ends before entry {next}"));
     }
     Ok(())
+}
+
+/// A further account gets no export, so its events come from its listing.
+async fn print_account_events(
+    app: &App,
+    source: &EventSource,
+    range: IndexRange,
+    bytes_max: usize,
+) -> Result<(), CliError> {
+    let request = ListAuditRequest { first: range.from, progress: true, ..Default::default() };
+    let mut stream = app.client()?.list_audit(request).await?.value;
+    let mut out = BufWriter::new(stdout_for_json());
+    let mut covers_from = range.from;
+    while let Some(listed) = stream.next().await? {
+        if let Some(progress) = listed.progress {
+            match progress.searched {
+                Some(searched) if searched.end <= range.from => {
+                    return Err(CliError::NotDone(format!(
+                        "the log has only {} entries; after a restore, begin again at the first entry that it has undone",
+                        searched.end
+                    )));
+                }
+                Some(searched) if searched.first > range.from => {
+                    return Err(archived_before(searched.first));
+                }
+                _ => continue,
+            }
+        }
+        if range.to.is_some_and(|to| listed.index > to) {
+            break;
+        }
+        let event = source.encode_listed(&listed, covers_from, bytes_max).ok_or_else(|| {
+            CliError::NotDone(
+                "the node is too old for an account's events; upgrade the cluster".to_owned(),
+            )
+        })?;
+        writeln!(out, "{event}").map_err(CliError::Stdout)?;
+        covers_from = listed.index + 1;
+    }
+    out.flush().map_err(CliError::Stdout)
+}
+
+fn archived_before(first: u64) -> CliError {
+    CliError::NotDone(format!("the entries before {first} are archived; begin with --from {first}"))
 }

@@ -1,5 +1,6 @@
 //! The parts of a transaction that depend on accounts.
 
+mod affected;
 mod owners;
 mod suspension;
 

@@ -1,6 +1,5 @@
 //! Puts principals, roles and certificates into their accounts. `reads/owners.rs` finds them there.
 
-use conclave_audit::parameters::ACCOUNT;
 use conclave_crypto::Secret;
 use conclave_proto::{Feature, record};
 use conclave_store::{Kind, RecordId};
@@ -117,14 +116,6 @@ impl TxnBuilder<'_> {
         let is_further = !entry.is_node && !account.is_first();
         self.put_under(is_further.then(|| account.parent()), record, entry);
         Ok(())
-    }
-
-    /// Names the further account in which the request of an outsider acts, so that its auditors see
-    /// the entry.
-    pub(crate) fn add_affected_account(&mut self, account: Account) {
-        if let Some(id) = account.further().filter(|_| account != self.account()) {
-            self.add_parameter(ACCOUNT, id.to_string());
-        }
     }
 
     fn put_under(&mut self, parent: Option<RecordId>, record: RecordId, message: &impl Message) {

@@ -1,5 +1,6 @@
 //! Keys, aliases and grants in several accounts, and the rule across accounts.
 
+mod affected;
 mod formats;
 mod grants;
 mod hidden;
