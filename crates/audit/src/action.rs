@@ -117,6 +117,7 @@ define_actions! {
     CreateAccessKey: ChangesRights;
     DeleteAccessKey: ChangesRights;
     SetPrincipalTags: ChangesRights;
+    SetPrincipalMark: ChangesRights;
     CreateRole: ChangesRights;
     UpdateRole: ChangesRights;
     DeleteRole: ChangesRights;

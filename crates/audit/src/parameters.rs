@@ -61,6 +61,10 @@ pub const REPLACES: &str = "Replaces";
 pub const LIFETIME_SECONDS: &str = "LifetimeSeconds";
 /// `true` if the terms of an issuing CA require a second person for each enrolment.
 pub const TWO_PERSON_ENROLMENT: &str = "TwoPersonEnrolment";
+/// The fingerprint of the key to which the enrolment token of a person is bound.
+pub const PERSON_KEY: &str = "PersonKeySha256";
+/// Whether the principals of the entry get the mark of a person, or lose it.
+pub const MARKED: &str = "Marked";
 /// The URL from which the leader fetches the keys of a followed issuer.
 pub const KEYS_URL: &str = "KeysUrl";
 

@@ -117,6 +117,16 @@ impl FromStr for ShareScheme {
 #[error("write K-of-M, for instance 3-of-5: any K of M people can unseal, M at most 16")]
 pub(crate) struct ShareSchemeError;
 
+/// The SHA-256 of a public key, in any case, with or without spaces and colons.
+pub(crate) fn parse_fingerprint(text: &str) -> Result<[u8; 32], &'static str> {
+    let digits = text.replace(|it: char| it == ':' || it.is_whitespace(), "");
+    let mut fingerprint = [0; 32];
+    hex::decode_to_slice(digits, &mut fingerprint).map_err(
+        |_| "write the 64 hexadecimal digits from `conclave certificate enrol --new-key`",
+    )?;
+    Ok(fingerprint)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -328,6 +328,7 @@ export interface Approval {
   approved_by: string[];
   needed: number;
   needs_second_person: boolean;
+  requires_marks: boolean;
   consequences: string[];
   token: TokenTerms | null;
 }

@@ -1,7 +1,7 @@
 //! Fetches approval requests, and checks them before a person signs.
 
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
-use conclave_audit::parameters::REPLACES;
+use conclave_audit::parameters::{PERSON_KEY, REPLACES};
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_kms::Action;
@@ -113,19 +113,35 @@ impl OpenRequest {
         self.statement.action == Action::CreateEnrolmentToken.name()
     }
 
+    /// Whether the request is for a token that is bound to the key of a person.
+    pub fn is_for_person(&self) -> bool {
+        self.statement.parameters.iter().any(|pair| pair.name == PERSON_KEY)
+    }
+
     /// What an approval would allow besides the signed parts, one sentence in each line.
     pub fn consequences(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if self.info.needs_second_person {
-            lines.push(
-                "One approval must come from another operator or key administrator.".to_owned(),
-            );
+            let who = if self.info.requires_marks {
+                "marked person of the account"
+            } else {
+                "operator or key administrator"
+            };
+            lines.push(format!("One approval must come from another {who}."));
+        }
+        let marking = [Action::SetPrincipalMark, Action::CreateAccount, Action::AddAccountOperator]
+            .map(Action::name);
+        if self.info.needs_second_person && marking.contains(&self.statement.action.as_str()) {
+            lines.push("Each named principal gets the mark of a person. Approve only if you know that person, and that nobody else gets its certificates.".to_owned());
         }
         if !self.is_for_token() {
             return lines;
         }
         let requester = &self.statement.requester;
         lines.push(match self.statement.parameters.iter().any(|pair| pair.name == REPLACES) {
+            false if self.is_for_person() => format!(
+                "The holder of the key {PERSON_KEY} becomes a marked person. Ask that person for the fingerprint yourself, and approve at the command line with --fingerprint."
+            ),
             true => format!(
                 "{requester} gets the token, and so can act as this EXISTING principal. Its use revokes the principal's other certificates and access keys."
             ),
@@ -236,6 +252,7 @@ impl OpenRequest {
             "approved_by": info.approved_by,
             "needed": info.needed,
             "needs_second_person": info.needs_second_person,
+            "requires_marks": info.requires_marks,
             "name_uses": name_uses.as_ref().map(|uses| uses.iter().map(name_use).collect::<Value>()),
             "name_uses_account": name_uses.as_ref().map(|_| &statement.account),
         })

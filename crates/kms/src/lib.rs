@@ -161,6 +161,7 @@ pub use model::refusal::account::AccountRefusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::integration::IntegrationRefusal;
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
+pub use model::refusal::mark::MarkRefusal;
 pub use model::spec::{KeySpec, KeyUsage, Origin, VERSIONS_MAX};
 pub use operations::admin::{AdminStep, ReadAudit};
 pub use operations::environment::any_environment;

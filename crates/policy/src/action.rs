@@ -88,6 +88,7 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:CreatePrincipal",
     "conclave:SetPrincipalRoles",
     "conclave:SetPrincipalTags",
+    "conclave:SetPrincipalMark",
     "conclave:DeletePrincipal",
     "conclave:ListPrincipals",
     "conclave:GetCallerIdentity",

@@ -94,6 +94,9 @@ define_features! {
     Suspensions: 17, "the suspension of an account";
     /// The entry of a refusal names the owner of a foreign key. An older node would show that to the caller.
     TrueKeyAccounts: 18, "the true account of a refused key";
+    /// Only marked principals approve. An older node would count any administrator, and ignore the key
+    /// to which a token is bound.
+    MarkedPeople: 19, "the mark of a person";
 }
 
 impl Feature {

@@ -10,6 +10,7 @@ mod findings;
 pub mod journal;
 mod kms_seals;
 mod nodes;
+mod people;
 mod placement;
 mod problem;
 pub mod recovery_key;
@@ -23,6 +24,7 @@ pub use baseline::Baseline;
 pub use checks::{Observation, run_checks};
 pub use clocks::{describe_clock_offset, find_standstill};
 pub use code::Code;
+pub use people::check_second_person;
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{

@@ -1,7 +1,7 @@
 //! The changes by the first account that bind every account, and what the others see of them.
 
 use crate::action::AuditAction;
-use crate::parameters::{KEYS_URL, TWO_PERSON_ENROLMENT};
+use crate::parameters::{KEYS_URL, MARKED, TWO_PERSON_ENROLMENT};
 
 /// Whether the entry of a successful `action` belongs into the log of every account.
 pub fn binds_all_accounts(action: &str) -> bool {
@@ -28,7 +28,9 @@ fn common_parameters(action: &str) -> Option<&'static [&'static str]> {
             "AccessKeyDays",
             "Schedule",
         ],
-        A::EnableIssuingCa => &["CertificateSha256", "ClientLifetimeSeconds", TWO_PERSON_ENROLMENT],
+        A::EnableIssuingCa => {
+            &["CertificateSha256", "ClientLifetimeSeconds", MARKED, TWO_PERSON_ENROLMENT]
+        }
         A::PutIssuer | A::UpdateIssuerKeys => &[
             "Url",
             "Audience",

@@ -118,10 +118,13 @@ impl AccountView {
         let changes_account = changes_account(entry, &self.account);
         let caller_account = caller_account(entry).unwrap_or(&self.first_account);
 
+        let own_principals = format!("principal/{}.", self.name);
+        let is_common =
+            |name: &str| name.starts_with("issuer/") || name.starts_with(&own_principals);
         let resources = entry
             .resources
             .iter()
-            .filter(|it| changes_account || is_own(it) || binds_all && it.starts_with("issuer/"));
+            .filter(|it| changes_account || is_own(it) || binds_all && is_common(it));
         let mut shown = Entry {
             time_ms: entry.time_ms,
             principal: anonymous_name(caller_account),

@@ -3,16 +3,18 @@
 use clap::Subcommand;
 use conclave_analysis::account::CallerAccount;
 use conclave_inspect::all_pages;
+use conclave_kms::access::mark_action;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{
     CreatePrincipalRequest, DeletePrincipalRequest, ListPrincipalsRequest, PrincipalInfo,
-    SetPrincipalRolesRequest, SetPrincipalTagsRequest, TemporaryRoleInfo,
+    SetPrincipalMarkRequest, SetPrincipalRolesRequest, SetPrincipalTagsRequest, TemporaryRoleInfo,
 };
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
     commands::certificate::enrolments::Note,
+    commands::operator::approvals::ApprovalArgs,
     commands::status::caller_account,
     error::CliError,
     output::{or_dash, pair_list, printable, table, with_meta},
@@ -57,6 +59,20 @@ pub(crate) enum PrincipalCommand {
         #[arg(long, conflicts_with = "tags")]
         none: bool,
     },
+    /// Give a principal the mark of a person, which is the right to approve, or take it away.
+    ///
+    /// A marked operator and a second marked person give the mark, or else k share holders. Only the
+    /// share holders can mark a principal that came by an ordinary token. One operator removes a
+    /// mark.
+    Mark {
+        /// The name of the principal.
+        name: PrincipalName,
+        /// Take the mark away. The principal's approvals stop counting at once.
+        #[arg(long, conflicts_with_all = ["share_files", "approvals"])]
+        remove: bool,
+        #[command(flatten)]
+        operators: ApprovalArgs,
+    },
     /// List principals, and the open enrolment tokens.
     List,
     /// Remove a principal. Takes effect on all nodes at once, and the name stays taken.
@@ -81,6 +97,14 @@ pub(crate) async fn run(app: &App, command: PrincipalCommand) -> Result<(), CliE
         PrincipalCommand::SetTags { name, tags, none: _ } => {
             set_tags(app, SetPrincipalTagsRequest { name: name.to_string(), tags: context(tags) })
                 .await
+        }
+        PrincipalCommand::Mark { name, remove, operators } => {
+            let approvals = operators.collect_for(&[mark_action(name.as_ref())])?;
+            set_mark(
+                app,
+                SetPrincipalMarkRequest { name: name.to_string(), marked: !remove, approvals },
+            )
+            .await
         }
         PrincipalCommand::List => list(app).await,
         PrincipalCommand::Remove { name } => remove(app, &name).await,
@@ -117,6 +141,17 @@ async fn set_tags(app: &App, request: SetPrincipalTagsRequest) -> Result<(), Cli
     let reply = app.wait("setting the tags", app.client()?.set_principal_tags(request)).await?;
     app.show(&with_meta(json!({ "name": name, "tags": tags }), &reply), |out| {
         writeln!(out, "replaced the tags of {name}")
+    })
+}
+
+async fn set_mark(app: &App, request: SetPrincipalMarkRequest) -> Result<(), CliError> {
+    let SetPrincipalMarkRequest { name, marked, .. } = request.clone();
+    let reply = app.wait("setting the mark", app.client()?.set_principal_mark(request)).await?;
+    app.show(&with_meta(json!({ "name": name, "marked": marked }), &reply), |out| match marked {
+        true => writeln!(out, "{name} has the mark of a person, and can approve"),
+        false => {
+            writeln!(out, "{name} has no mark. `conclave doctor` tells whether two people are left")
+        }
     })
 }
 
@@ -185,6 +220,7 @@ fn to_json(principal: &PrincipalInfo) -> Value {
         "temporary_roles": principal.temporary_roles.iter().map(temporary).collect::<Value>(),
         "tags": principal.tags,
         "has_mfa": principal.has_mfa,
+        "marked": principal.marked,
         "enrolled_by": principal.enrolment.as_ref().and_then(|it| it.creator.as_ref()).map(|it| &it.principal),
         "created_ms": principal.created_ms,
     })
@@ -197,7 +233,7 @@ fn rows<'a>(principals: impl IntoIterator<Item = &'a PrincipalInfo>) -> comfy_ta
             roles.push(format!("{role} (until {})", utc(*until_ms)));
         }
         [
-            principal.name.clone(),
+            principal.name.clone() + if principal.marked { " (person)" } else { "" },
             or_dash(&roles.join(", ")),
             pair_list(&principal.tags),
             if principal.has_mfa { "yes" } else { "no" }.to_owned(),

@@ -56,7 +56,9 @@ impl Action for SignRequest {
             ));
         }
         let signature = call.tls()?.sign(&open.message()).map_err(CallError::not_done)?;
-        call.client().approve(ApproveRequest { id: self.id, signature }).await?;
+        call.client()
+            .approve(ApproveRequest { id: self.id, signature, ..Default::default() })
+            .await?;
         Ok(Value::Null)
     }
 }
@@ -89,13 +91,17 @@ fn to_json(request: &OpenRequest) -> Value {
 }
 
 /// The parameters of the action `certificates/token` that repeat the request. `None` unless the
-/// request is for an enrolment token.
+/// request is for an ordinary enrolment token.
 fn token_json(request: &OpenRequest) -> Option<Value> {
     let parameter = |name: &str| {
         let found = request.statement.parameters.iter().find(|pair| pair.name == name);
         found.map(|pair| pair.value.as_str())
     };
-    let resource = request.statement.resources.first().filter(|_| request.is_for_token())?;
+    let resource = request
+        .statement
+        .resources
+        .first()
+        .filter(|_| request.is_for_token() && !request.is_for_person())?;
     Some(json!({
         "name": resource.rsplit('/').next(),
         "roles": parameter(ROLES).unwrap_or_default().split_terminator(',').collect::<Vec<_>>(),

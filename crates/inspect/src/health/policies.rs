@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
-use conclave_analysis::health::{Code, Problem, check_access_keys};
+use conclave_analysis::access::Model;
+use conclave_analysis::health::{Code, Problem, check_access_keys, check_second_person};
 use conclave_client::Client;
 use conclave_proto::CaState;
 use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
 
 use crate::access::{Review, review};
+use crate::enrolments::fetch_inventory;
 
 /// Keeps `doctor` fast in a large or throttled domain. A long timeout of the client raises it.
 const TIME_MAX: Duration = Duration::from_secs(20);
@@ -45,20 +47,52 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
             gaps.push("the other principals, which need conclave:ListPrincipals".to_owned());
         }
     }
-    if !account.is_further() {
+    let people = model.as_ref().filter(|model| model.known.principals);
+    if !account.is_further() || people.is_some() {
         match client.get_issuing_ca(GetIssuingCaRequest {}).await {
-            Ok(reply) => problems.extend(check_enrolment_rule(&reply.value)),
+            Ok(reply) => {
+                problems
+                    .extend(check_enrolment_rule(&reply.value).filter(|_| !account.is_further()));
+                if let Some(model) = people {
+                    problems.extend(check_people(client, model, &reply.value, &mut gaps).await);
+                }
+            }
             Err(error) => {
                 gaps.push(format!("the issuing CA, because a read ended in {}", error.name()))
             }
         }
     }
     let own = format!("{}. An auditor can run `conclave policy check --stored`", gaps.join("; "));
-    let others = account
-        .others()
-        .map(|it| format!("the policies of {it}, which only their own auditors can read"));
+    let others = account.others().map(|it| {
+        format!(
+            "the policies, people and access keys of {it}, which only their own auditors can read"
+        )
+    });
     let parts: Vec<_> = others.into_iter().chain((!gaps.is_empty()).then_some(own)).collect();
     (problems, (!parts.is_empty()).then(|| parts.join("; ")))
+}
+
+/// Without marks, the first account can get a second person by itself, because it has the offline CA.
+async fn check_people(
+    client: &Client,
+    model: &Model,
+    ca: &GetIssuingCaResponse,
+    gaps: &mut Vec<String>,
+) -> Option<Problem> {
+    if !model.account.is_further() && !ca.requires_marks {
+        return None;
+    }
+    let inventory = match tokio::time::timeout(TIME_MAX, fetch_inventory(client)).await {
+        Ok(Ok(inventory)) => inventory,
+        Ok(Err(_)) | Err(_) => {
+            gaps.push(
+                "whether the people's certificates are valid; see `conclave certificate list`"
+                    .to_owned(),
+            );
+            Vec::new()
+        }
+    };
+    check_second_person(model.principals.values(), &inventory, ca.requires_marks)
 }
 
 fn check_enrolment_rule(ca: &GetIssuingCaResponse) -> Option<Problem> {

@@ -13,6 +13,7 @@ use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::refusal::invalid::Invalid;
 use crate::model::refusal::journal::JournalRefusal;
 use crate::model::refusal::link::LinkRefusal;
+use crate::model::refusal::mark::MarkRefusal;
 use crate::model::refusal::stored_key::StoredKeyRefusal;
 
 /// The reason why an operation ends without a response.
@@ -31,6 +32,12 @@ pub(crate) enum Abort {
 
 impl From<AccountRefusal> for Abort {
     fn from(refusal: AccountRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<MarkRefusal> for Abort {
+    fn from(refusal: MarkRefusal) -> Self {
         Self::Refused(refusal.into())
     }
 }

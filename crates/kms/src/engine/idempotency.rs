@@ -48,6 +48,8 @@ pub(crate) struct WriteOutcome {
     pub(crate) secret: Zeroizing<Vec<u8>>,
     /// The expiry of a new access key; 0: never.
     pub(crate) expires_ms: u64,
+    /// Whether a changed principal has the mark of a person.
+    pub(crate) is_marked: bool,
     /// The data of a warning in the response: a bit for each unknown name in a grant or a key
     /// policy, or the number of a principal's temporary roles.
     pub(crate) warning: u64,
@@ -78,6 +80,7 @@ impl WriteOutcome {
             created_ms: 0,
             secret: Zeroizing::default(),
             expires_ms: 0,
+            is_marked: false,
             warning: 0,
             is_unsaved: false,
         }
@@ -134,6 +137,9 @@ pub(crate) struct IdempotencyRecord {
     /// See [`WriteOutcome::expires_ms`].
     #[prost(uint64, tag = "15")]
     expires_ms: u64,
+    /// See [`WriteOutcome::is_marked`].
+    #[prost(bool, tag = "16")]
+    is_marked: bool,
 }
 
 impl IdempotencyRecord {
@@ -148,6 +154,7 @@ impl IdempotencyRecord {
                 stored.versions = outcome.epoch;
                 stored.created_ms = outcome.created_ms;
                 stored.warning = outcome.warning;
+                stored.is_marked = outcome.is_marked;
                 stored.expires_ms = outcome.expires_ms;
                 stored.is_unsaved = outcome.is_unsaved;
                 stored.item_id.clone_from(&outcome.item_id);
@@ -176,6 +183,7 @@ impl IdempotencyRecord {
             item_id: self.item_id.clone(),
             created_ms: self.created_ms,
             warning: self.warning,
+            is_marked: self.is_marked,
             expires_ms: self.expires_ms,
             is_unsaved: self.is_unsaved,
             secret: Zeroizing::new(self.secret.clone()),

@@ -49,8 +49,8 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
     }
 
     /// Whether the request needs a second person even without that rule.
-    fn is_never_for_one_person(&self) -> bool {
-        false
+    fn is_never_for_one_person(&self, _: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(false)
     }
 
     /// Refuses a request that would fail even with its approvals, so that nobody is asked in vain.

@@ -22,6 +22,7 @@ pub(super) use crate::model::refusal::integration::IntegrationRefusal;
 pub(super) use crate::model::refusal::invalid::Invalid;
 pub(super) use crate::model::refusal::journal::JournalRefusal;
 pub(super) use crate::model::refusal::link::LinkRefusal;
+pub(super) use crate::model::refusal::mark::MarkRefusal;
 pub(super) use crate::model::refusal::stored_key::StoredKeyRefusal;
 pub(super) use crate::model::spec::{KeySpec, KeyUsage};
 pub(super) use crate::params::{EncryptionContext, GrantTokens, PageLimit};

@@ -59,6 +59,8 @@ macro_rules! operation_table {
             conclave CreateAccessKey: write(principals::CreateAccessKey::parse), scope Account, roles [];
             conclave DeleteAccessKey: write(principals::DeleteAccessKey::parse), scope Account, roles [Operator];
             conclave SetPrincipalTags: write(principals::SetPrincipalTags::parse), scope Account, roles [Operator];
+            conclave SetPrincipalMark: write(principals::SetPrincipalMark::parse),
+                scope Account, roles [Operator], since MarkedPeople;
             conclave CreateRole: write(roles::CreateRole::parse), scope Account, roles [Operator];
             conclave UpdateRole: write(roles::UpdateRole::parse), scope Account, roles [Operator];
             conclave DeleteRole: write(roles::DeleteRole::parse), scope Account, roles [Operator];

@@ -196,6 +196,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     let settings = Some(Settings::default().info().clone());
     add![
         v1::SetPrincipalTagsRequest { name: "aud".to_owned(), tags: [].into() },
+        v1::SetPrincipalMarkRequest { name: "aud".to_owned(), ..Default::default() },
         v1::CreateRoleRequest { name: name(), ..Default::default() },
         v1::UpdateRoleRequest { name: name(), ..Default::default() },
         v1::DeleteRoleRequest { name: name() },
@@ -203,7 +204,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::GetAccessSettingsRequest {},
         v1::PutAccessSettingsRequest { settings },
         v1::ListApprovalsRequest::default(),
-        v1::ApproveRequest { id: id(), signature: vec![1] },
+        v1::ApproveRequest { id: id(), signature: vec![1], ..Default::default() },
         v1::DeleteApprovalRequest { id: id() },
         v1::RequestRoleRequest { role: name(), duration_seconds: 60, reason: name() },
         v1::EndRoleRequest { principal: name(), role: name() },

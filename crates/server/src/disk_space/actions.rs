@@ -33,7 +33,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         // The way out may need a new auditor, an approval, or a CA or issuer that works.
         A::CreatePrincipal | A::SetPrincipalRoles | A::CreateEnrolmentToken | A::Approve
         | A::DeleteApproval | A::CreateIssuingCa | A::EnableIssuingCa
-        | A::PutIssuer => Fate::Continues,
+        | A::PutIssuer | A::SetPrincipalMark => Fate::Continues,
         // The upkeep of the nodes.
         A::UpdateIssuerKeys | A::ConfirmIssuerKeys | A::SaveKeys | A::ReleaseKeys | A::RestoreKey
         | A::RestoreStoredKey | A::UpdateLink | A::RecordCertificateUses | A::PruneCertificates

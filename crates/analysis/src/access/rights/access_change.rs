@@ -64,6 +64,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::VerifyMfa
         | A::ResetMfa
         | A::Approve
+        | A::SetPrincipalMark
         | A::EnableKey
         | A::CancelKeyDeletion
         | A::CreateAccessKey

@@ -14,6 +14,7 @@ use crate::{
     app::App,
     error::CliError,
     output::{escaped, table, with_meta},
+    values::parse_fingerprint,
 };
 
 #[derive(Debug, Subcommand)]
@@ -29,6 +30,10 @@ pub(crate) enum ApprovalCommand {
     Approve {
         /// The id of the approval request.
         id: String,
+        /// For the token of a person: the fingerprint of their key. Get it from that person, never from
+        /// the requester or from the request.
+        #[arg(long, value_parser = parse_fingerprint)]
+        fingerprint: Option<[u8; 32]>,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -55,14 +60,15 @@ pub(crate) async fn run(app: &App, command: ApprovalCommand) -> Result<(), CliEr
             let request = fetch_one(app, &reader, &id).await?;
             app.show(&request.to_json(), |out| write!(out, "{}", request.to_text()))
         }
-        ApprovalCommand::Approve { id, yes } => {
+        ApprovalCommand::Approve { id, fingerprint, yes } => {
             let request = fetch_one(app, &reader, &id).await?;
             app.show_for_review(&request.to_text(), !yes)?;
             if !yes {
                 app.confirm("Approve this request?")?;
             }
             let signature = app.tls()?.sign(&request.message())?;
-            let approve = ApproveRequest { id: id.clone(), signature };
+            let person_key_sha256 = fingerprint.map(Vec::from).unwrap_or_default();
+            let approve = ApproveRequest { id: id.clone(), signature, person_key_sha256 };
             let reply = app.wait("approving", app.client()?.approve(approve)).await?;
             app.show(&with_meta(json!({ "id": id, "request": request.to_json() }), &reply), |out| {
                 let requester = escaped(&request.statement.requester);

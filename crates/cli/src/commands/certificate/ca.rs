@@ -99,6 +99,7 @@ async fn enable(
         client_lifetime_seconds: terms.client_lifetime_seconds,
         node_lifetime_seconds: terms.node_lifetime_seconds,
         enrolment: terms.enrolment.clone(),
+        people: terms.people.clone(),
         approvals: approvals.collect_for(&[enable_ca_action(terms.clone())])?,
     };
     let reply = app.wait("enabling the CA", client.enable_issuing_ca(request)).await?;
@@ -107,6 +108,7 @@ async fn enable(
         "enrolment": EnrolmentRule::parse(&terms.enrolment).map(EnrolmentRule::name),
         "enrolled_by_one_person": alone.json,
         "state": CaState::Active.as_str(),
+        "people": terms.people,
         "sha256_fingerprint": hex::encode(chain.fingerprint()),
         "client_lifetime_seconds": terms.client_lifetime_seconds,
         "node_lifetime_seconds": terms.node_lifetime_seconds,
@@ -152,6 +154,7 @@ async fn status(app: &App) -> Result<(), CliError> {
         "enrolment": Some(&ca.enrolment).filter(|rule| !rule.is_empty()),
         "enrolled_by_one_person": alone.json,
         "state": ca.state,
+        "requires_marks": ca.requires_marks,
         "has_pending_key": ca.has_pending_key,
         "sha256_fingerprint": fingerprint,
         "not_after": time(ca.not_after_ms),
@@ -177,6 +180,8 @@ async fn status(app: &App) -> Result<(), CliError> {
             "enrolment",
             if is_unchosen {
                 "not chosen: one person suffices".to_owned()
+            } else if ca.requires_marks {
+                format!("{}, and only marked principals approve", ca.enrolment)
             } else {
                 or_dash(&ca.enrolment)
             },

@@ -2,6 +2,8 @@
 //!
 //! A token works for only one key. So the command saves its key before the call, and a repetition
 //! uses the saved key. The certificate is written last, and marks a finished enrolment.
+//!
+//! The token of a person is bound to a key in advance, which `--new-key` has saved in the directory.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,7 +11,9 @@ use std::time::SystemTime;
 
 use clap::Args;
 use conclave_client::{Client, ClientError, Endpoint, EnrolmentToken};
+use conclave_crypto::sha256;
 use conclave_input::{Limit, read_text};
+use conclave_pki::issuing::RenewalRequest;
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect};
 use conclave_proto::v1::EnrolClientRequest;
 use serde_json::json;
@@ -23,12 +27,17 @@ use crate::tls_files::{check_issued, load_tls};
 
 const HINT: &str = "give a file that `conclave certificate token` wrote";
 const REQUEST_BEGINS: &str = "-----BEGIN CERTIFICATE REQUEST-----";
+/// The key from `--new-key` and its request, until the enrolment is finished.
+const PERSON_KEY_FILE: &str = "enrolling.key";
 
 #[derive(Debug, Args)]
 pub(crate) struct EnrolArgs {
     /// The file from `conclave certificate token`. --endpoints replaces the endpoints in the file.
-    #[arg(long = "in", value_name = "FILE")]
-    token_file: PathBuf,
+    #[arg(long = "in", value_name = "FILE", required_unless_present = "new_key")]
+    token_file: Option<PathBuf>,
+    /// Only make the key, and print its fingerprint for `conclave certificate token --person`.
+    #[arg(long, conflicts_with = "token_file")]
+    new_key: bool,
     /// The directory for ca.pem, client.pem, client.key and env; created if missing.
     #[arg(long)]
     dir: PathBuf,
@@ -43,11 +52,14 @@ struct Paths {
 }
 
 pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
+    let Some(token_file) = args.token_file.as_ref().filter(|_| !args.new_key) else {
+        return prepare_key(app, &args.dir);
+    };
     let limit = Limit::new("an enrolment token", EnrolmentToken::BYTES_MAX).with_hint(HINT);
-    let saved = read_text(&args.token_file, limit)?;
+    let saved = read_text(token_file, limit)?;
     let text = Zeroizing::new(EnrolmentToken::clean_text(saved.as_bytes()));
     let unusable = |problem: &dyn std::fmt::Display| {
-        CliError::Usage(format!("{} is unusable: {problem}; {HINT}", args.token_file.display()))
+        CliError::Usage(format!("{} is unusable: {problem}; {HINT}", token_file.display()))
     };
     let mut token = EnrolmentToken::parse(&text).map_err(|error| unusable(&error))?;
     token.endpoints = app.typed_endpoints()?.unwrap_or(token.endpoints);
@@ -81,6 +93,42 @@ pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
     show(app, enrolled.identity(), &paths)
 }
 
+/// A repetition prints the fingerprint of the same key.
+fn prepare_key(app: &App, dir: &Path) -> Result<(), CliError> {
+    files::create_private_dir(dir)?;
+    for name in ["client.pem", "client.key", "env"] {
+        files::require_absent(&dir.join(name))?;
+    }
+    let path = dir.join(PERSON_KEY_FILE);
+    if !path.exists() {
+        save_new_key(&path)?;
+    }
+    let pending = files::read_pem_text(&path)?;
+    let (_, request_pem) = split_pending(&pending);
+    let request = RenewalRequest::parse(request_pem).map_err(|_| damaged(&path))?;
+    let fingerprint = hex::encode(sha256(&[&request.public_key()]));
+    app.show(&json!({ "fingerprint": fingerprint }), |out| {
+        writeln!(out, "fingerprint: {fingerprint}")?;
+        writeln!(out, "Tell it to the operator who makes your token, and to the second person.")?;
+        writeln!(out, "Then: conclave certificate enrol --in TOKEN --dir {}", dir.display())
+    })
+}
+
+fn save_new_key(path: &Path) -> Result<(), CliError> {
+    let new = create_request()?;
+    let text = Zeroizing::new([new.key_pem.expose(), &new.request_pem].concat());
+    files::write_output(Some(path), text.as_bytes(), SECRET)
+}
+
+/// The key and the request in a file of [`save_new_key`].
+fn split_pending(text: &str) -> (&str, &str) {
+    text.split_at(text.find(REQUEST_BEGINS).unwrap_or_default())
+}
+
+fn damaged(pending: &Path) -> CliError {
+    CliError::Usage(format!("{} is damaged; delete the file, and try again", pending.display()))
+}
+
 fn lock_dir(dir: &Path, token: &Identity) -> Result<(Paths, File), CliError> {
     let failed = |source| CliError::File { verb: "open", path: dir.to_owned(), source };
     let (dir, lock) = (dir.canonicalize().map_err(failed)?, File::open(dir).map_err(failed)?);
@@ -91,7 +139,8 @@ fn lock_dir(dir: &Path, token: &Identity) -> Result<(Paths, File), CliError> {
         return Err(CliError::Usage("the path of --dir is not UTF-8; choose another".to_owned()));
     }
     let [ca, cert, key, env] = ["ca.pem", "client.pem", "client.key", "env"].map(|it| dir.join(it));
-    let pending = dir.join(format!("enrolling-{}.key", token.serial()));
+    let prepared = Some(dir.join(PERSON_KEY_FILE)).filter(|path| path.exists());
+    let pending = prepared.unwrap_or_else(|| dir.join(format!("enrolling-{}.key", token.serial())));
     Ok((Paths { tls: TlsFiles { ca, cert, key }, env, pending }, lock))
 }
 
@@ -107,20 +156,19 @@ async fn enrol(
     if is_first_attempt {
         files::require_absent(key)?;
         files::require_absent(&paths.env)?;
-        if !files::read_pem_text(ca).is_ok_and(|found| *found == token.ca_pem) {
-            files::require_absent(ca)?;
-        }
-        let new = create_request()?;
-        let text = Zeroizing::new([new.key_pem.expose(), &new.request_pem].concat());
-        files::write_output(Some(&paths.pending), text.as_bytes(), SECRET)?;
+    }
+    if !files::read_pem_text(ca).is_ok_and(|found| *found == token.ca_pem) {
+        files::require_absent(ca)?;
+    }
+    if is_first_attempt {
+        save_new_key(&paths.pending)?;
     }
     let pending = files::read_pem_text(&paths.pending)?;
-    let (key_pem, request_pem) = pending.split_at(pending.find(REQUEST_BEGINS).unwrap_or_default());
+    let (key_pem, request_pem) = split_pending(&pending);
 
     let request = EnrolClientRequest { request_pem: request_pem.to_owned() };
     if key_pem.is_empty() {
-        let path = paths.pending.display();
-        return Err(CliError::Usage(format!("{path} is damaged; delete the file, and try again")));
+        return Err(damaged(&paths.pending));
     }
     let chain_pem = match client.enrol_client(request).await {
         Ok(reply) => reply.value.chain_pem,

@@ -6,16 +6,19 @@ use clap::Args;
 use conclave_client::EnrolmentToken;
 use conclave_inspect::enrolments::fetch_principals;
 use conclave_pki::PrincipalName;
+use conclave_proto::Feature;
 use conclave_proto::v1::CreateEnrolmentTokenRequest;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::enrolments::Note;
 use crate::app::App;
+use crate::commands::status::require_feature;
 use crate::error::CliError;
 use crate::files::{self, AtomicFile};
 use crate::output::{printable, with_meta};
 use crate::time::{parse_seconds, utc};
+use crate::values::parse_fingerprint;
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
@@ -25,12 +28,18 @@ pub(crate) struct TokenArgs {
     /// A role from `conclave role list`; repeat for several.
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Replace the credentials of the existing principal NAME, which is no operator and no approver.
+    /// Replace the credentials of the existing principal NAME, which is no operator, approver or
+    /// marked person.
     ///
     /// Always needs a second person. The principal keeps its roles, its tags and its second factor.
     /// The use of the token revokes its other certificates, and deletes its access keys.
     #[arg(long, conflicts_with = "roles")]
     replace: bool,
+    /// Enrol a marked person, who has got this fingerprint from `conclave certificate enrol --new-key`.
+    ///
+    /// The token then works only for that key. Always needs a second person, who confirms the fingerprint.
+    #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint, conflicts_with = "replace")]
+    person: Option<[u8; 32]>,
     /// The lifetime of the token, at most 7d.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = lifetime)]
     expires: u32,
@@ -49,6 +58,9 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
                 .to_owned(),
         )
     })?;
+    if args.person.is_some() {
+        require_feature(app, Feature::MarkedPeople).await?;
+    }
     let ca_pem = read_certificates(&app.tls_files()?.ca)?;
     let path = args.out.unwrap_or_else(|| format!("{name}.token").into());
     files::require_absent(&path)?;
@@ -59,6 +71,7 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
         roles: if args.replace { fetch_roles(app, &name).await? } else { args.roles },
         lifetime_seconds: args.expires,
         replace: args.replace,
+        person_key_sha256: args.person.map(Vec::from).unwrap_or_default(),
     };
     let mut reply = app.wait("creating the token", client.create_enrolment_token(request)).await?;
     let key_pem = Zeroizing::new(std::mem::take(&mut reply.value.key_pem));
@@ -84,7 +97,12 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     });
     app.show(&with_meta(json, &reply), |out| {
         let path = path.display();
-        writeln!(out, "{path} makes its first user the principal {name}, until {end}.")?;
+        let holder = if args.person.is_some() {
+            "the holder of that key the marked"
+        } else {
+            "its first user the"
+        };
+        writeln!(out, "{path} makes {holder} principal {name}, until {end}.")?;
         if args.replace {
             writeln!(out, "Its use revokes all other certificates and access keys of {name}.")?;
         }

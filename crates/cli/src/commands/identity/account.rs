@@ -127,6 +127,7 @@ pub(crate) async fn whoami(app: &App) -> Result<(), CliError> {
         "account": identity.account,
         "account_name": account_name,
         "roles": principal.roles,
+        "marked": principal.marked,
         "temporary_roles": temporary,
     });
     let account = match account_name {
@@ -134,7 +135,7 @@ pub(crate) async fn whoami(app: &App) -> Result<(), CliError> {
         None => identity.account.clone(),
     };
     let text = lines([
-        ("principal", principal.name.clone()),
+        ("principal", principal.name.clone() + if principal.marked { " (person)" } else { "" }),
         ("arn", identity.arn.clone()),
         ("account", account),
         ("roles", or_dash(&[principal.roles.clone(), temporary].concat().join(", "))),

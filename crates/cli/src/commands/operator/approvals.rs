@@ -22,10 +22,10 @@ use clap::{ArgGroup, Args};
 use conclave_input::time::HOUR_MS;
 use conclave_input::time::now_ms;
 use conclave_input::{Limit, read_text, split_tokens};
-use conclave_kms::access::BuiltInRole;
+use conclave_kms::access::{BuiltInRole, mark_action};
 use conclave_kms::identity::IdentityChange;
 use conclave_kms::residency::{CHANGE_TEXT_BYTES_MAX, RuleChange};
-use conclave_pki::{NodeName, RegionName, domain::DomainId};
+use conclave_pki::{NodeName, PrincipalName, RegionName, domain::DomainId};
 use conclave_proto::seal::{
     AddLink, AddNode, AllowRegions, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation,
     RemoveLink, SignedApproval,
@@ -184,6 +184,9 @@ pub(crate) struct ApproveArgs {
     /// Approve that multi-region keys go on without their copies in this domain.
     #[arg(long, value_name = "DOMAIN", group = "action")]
     remove_link: Option<RegionName>,
+    /// Approve the mark of a person for this principal, which can then approve as a second person.
+    #[arg(long, value_name = "PRINCIPAL", group = "action")]
+    mark: Option<PrincipalName>,
     /// Approve the issuing CA with this certificate, from `conclave pki sign-ca`.
     #[arg(long, value_name = "FILE", group = "action")]
     enable_ca: Option<PathBuf>,
@@ -261,8 +264,14 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
             remove_link(name)
         }
         ApproveArgs { enable_ca: Some(file), ca_terms, .. } => ca_terms.review(app, file)?,
+        ApproveArgs { mark: Some(name), .. } => {
+            app.print_note(&format!(
+                "You confirm that one person holds the credentials of {name}, and has no other marked principal."
+            ));
+            mark_action(name.as_ref())
+        }
         _ => {
-            let problem = "give --add-node, --add-link, --remove-link, --residency-change, --identity-change, --deal, --change-seal, --set-region, --allow-regions, --enable-ca or --give-role";
+            let problem = "give --add-node, --add-link, --remove-link, --residency-change, --identity-change, --deal, --change-seal, --set-region, --allow-regions, --enable-ca, --mark or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };

@@ -1,12 +1,14 @@
 //! The terms that operators approve for an issuing CA: its certificate, the lifetimes, and the rule
 //! for enrolment.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use conclave_input::time::DAY_SECS;
 use conclave_kms::access::{EnrolmentRule, enable_ca_action};
+use conclave_pki::PrincipalName;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::seal::EnableIssuingCa;
 use conclave_seal::approval::Action;
@@ -31,11 +33,18 @@ pub(crate) struct CaTermsArgs {
     /// another operator or key administrator. By default, the domain keeps its rule.
     #[arg(long, value_name = "RULE", value_parser = PossibleValuesParser::new(EnrolmentRule::ALL.map(EnrolmentRule::name)))]
     enrolment: Option<String>,
+    /// A principal who gets the mark of a person; repeat for up to 20. From then on, only marked
+    /// principals can approve, in every account, and that cannot be undone. Requires --enrolment two-person.
+    #[arg(long = "person", value_name = "PRINCIPAL", requires = "enrolment")]
+    people: Vec<PrincipalName>,
 }
 
 impl CaTermsArgs {
     pub(crate) fn is_given(&self) -> bool {
-        self.client_lifetime.is_some() || self.node_lifetime.is_some() || self.enrolment.is_some()
+        self.client_lifetime.is_some()
+            || self.node_lifetime.is_some()
+            || self.enrolment.is_some()
+            || !self.people.is_empty()
     }
 
     /// The action of enabling the CA in `path`. Shows the terms that the operator is about to sign.
@@ -65,6 +74,7 @@ impl CaTermsArgs {
                 path.display()
             )));
         }
+        let people: BTreeSet<_> = self.people.iter().map(ToString::to_string).collect();
         let terms = EnableIssuingCa {
             certificate_sha256: chain.fingerprint().to_vec(),
             client_lifetime_seconds: self
@@ -72,6 +82,7 @@ impl CaTermsArgs {
                 .unwrap_or(CLIENT_LIFETIME_SECONDS_DEFAULT),
             node_lifetime_seconds: self.node_lifetime.unwrap_or(0),
             enrolment: self.enrolment.clone().unwrap_or_default(),
+            people: people.into_iter().collect(),
         };
         Ok((chain, terms))
     }
@@ -94,8 +105,15 @@ pub(crate) fn describe_enrolment(terms: &EnableIssuingCa) -> String {
     let alone = "one operator alone can enrol a new principal with any role, and so read all data, \
                  unless the access settings name approvers";
     match EnrolmentRule::parse(&terms.enrolment) {
+        Some(EnrolmentRule::TwoPerson) if !terms.people.is_empty() => format!(
+            "These principals get the mark of a person: {}. Each must belong to another person. From now on, \
+             only marked principals approve, and two of them are needed for an enrolment token, a further mark, \
+             a new account, an account's new operator, and the mode aws.",
+            terms.people.join(", ")
+        ),
         Some(EnrolmentRule::TwoPerson) => "An enrolment token needs the approval of a second operator or key \
-            administrator, and so does a change to the mode aws. A switch to this rule ends all open tokens."
+            administrator, and so does a change to the mode aws; if earlier terms have named people, only marked \
+            principals count. A switch to this rule ends all open tokens."
             .to_owned(),
         Some(EnrolmentRule::OnePerson) => format!("WARNING: Under the rule one-person, {alone}."),
         None => format!(

@@ -121,7 +121,12 @@ export async function tokenStep(visit, wanted, label, options) {
     notice(
       "info",
       `This step waits for another person: ${own.approved_by.length} of ${own.needed} approvals`,
-      own.needs_second_person && h("p", {}, "One approval must come from another operator or key administrator."),
+      own.needs_second_person &&
+        h(
+          "p",
+          {},
+          `One approval must come from another ${own.requires_marks ? "marked person" : "operator or key administrator"}.`,
+        ),
       h("p", {}, "They find it in their own console, under ", approvals(), "."),
       h("p", {}, `You can leave this page, and come back before ${utc(own.expires_ms)} UTC.`),
     ),

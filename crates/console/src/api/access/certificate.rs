@@ -63,7 +63,13 @@ impl Action for TokenRequest {
         if replace && !fetch_principals(call.client()).await?.iter().any(|it| it.name == name) {
             return Err(CallError::not_done(format!("No principal is named {name}.")));
         }
-        let request = CreateEnrolmentTokenRequest { name, roles, lifetime_seconds, replace };
+        let request = CreateEnrolmentTokenRequest {
+            name,
+            roles,
+            lifetime_seconds,
+            replace,
+            ..Default::default()
+        };
         let created = call.client().create_enrolment_token(request).await?.value;
         let token = EnrolmentToken {
             endpoints: call.client().endpoints().cloned().collect(),

@@ -13,6 +13,10 @@
 //! Under the issuing CA's two-person rule, some requests need a *second person*, whatever the
 //! policies say: another operator or key administrator of the requester's account, who need not be an
 //! approver of the settings. The approvers are in the first account, and decide for all accounts.
+//!
+//! Once the share holders' terms name people, only a principal with the *mark of a person* approves,
+//! whatever its roles are. The requester then needs the mark too, or one person could ask with a
+//! service's certificate and approve with their own.
 
 use conclave_audit::parameters::ROLES;
 use conclave_crypto::sha256;
@@ -38,6 +42,9 @@ pub(crate) const ROLE_POLICY_PARAMETER: &str = "PolicySha256.";
 pub(crate) const APPROVALS_MAX: usize = 16;
 /// The statement must fit into a record and into an audit entry, beside all signatures.
 const STATEMENT_BYTES_MAX: usize = 8 << 10;
+
+const LACKS_MARK: &str = "because the request needs two people, and only the certificate of a marked \
+    principal counts as the first. Leave it to such a person, or see `conclave principal mark --help`";
 
 /// What a request needs, and what its approvers get to see.
 pub(super) struct Demand<'a> {
@@ -80,14 +87,18 @@ pub(super) fn evaluate(
     };
     let open = txn.reads.approval(id)?.filter(is_valid);
     let is_open = open.is_some();
-    let (approval, tally) = match open {
+    let (approval, mut tally) = match open {
         Some(open) => count_signatures(txn, open)?,
-        None => Default::default(),
+        None => (Approval::default(), tally(txn, &subject.principal.name, Vec::new(), 0)?),
     };
-    let count = tally.of_approvers;
+    let requires_marks = txn.reads.requires_marks()?;
+    // A person's access key lives in tools, where others may reach it.
+    tally.lacks_first_person |= requires_marks && txn.caller.access_key_id.is_some();
+    let count = tally.for_policies();
     let evaluations = evaluate_all(txn, subject, checks, count)?;
     let is_allowed = evaluations.iter().all(Evaluation::is_allowed);
-    let lacks_second_person = needs_second_person && !tally.has_second_person;
+    let lacks_second_person =
+        needs_second_person && (tally.lacks_first_person || !tally.has_second_person);
     let mut approved = Approved { evaluations, lacks_second_person, hint: None };
     if is_allowed && !lacks_second_person {
         txn.delete(id);
@@ -106,6 +117,11 @@ pub(super) fn evaluate(
         }
         return Ok(approved);
     };
+    let needed = if needed == 0 { 0 } else { needed.max(tally.approvers_min()) };
+    if tally.lacks_first_person && (needs_second_person || needed > subject.approvals_max()) {
+        approved.hint = Some(LACKS_MARK.to_owned());
+        return Ok(approved);
+    }
     let record = ApprovalRecord {
         approval: Approval { statement: statement.encode_to_vec(), signatures: Vec::new() },
         statement,
@@ -126,7 +142,7 @@ pub(super) fn evaluate(
     let mut lacks = Vec::new();
     let mut helpers = Vec::new();
     if !is_allowed {
-        lacks.push(format!("has {count} of {needed} approvals"));
+        lacks.push(format!("has {} of {needed} approvals", tally.of_approvers));
         helpers.push(match subject.account.is_first() {
             true => format!("Approvers ({})", subject.settings.info().approvers.join(", ")),
             false => "The domain's approvers".to_owned(),
@@ -135,10 +151,15 @@ pub(super) fn evaluate(
     if lacks_second_person {
         lacks.push("needs a second person".to_owned());
         let start = if is_allowed { "Another" } else { "another" };
-        // A client hold keeps key administrators out.
-        let others = if txn.reads.are_clients_held() { "" } else { " or key administrator" };
+        // A client hold keeps all but operators out.
+        let who = match (requires_marks, txn.reads.are_clients_held()) {
+            (true, true) => "marked operator",
+            (true, false) => "marked person",
+            (false, true) => "operator",
+            (false, false) => "operator or key administrator",
+        };
         let place = if subject.account.is_first() { "" } else { " of your account" };
-        helpers.push(format!("{start} operator{others}{place}"));
+        helpers.push(format!("{start} {who}{place}"));
     }
     let next_step = match opened {
         Ok(()) => format!(

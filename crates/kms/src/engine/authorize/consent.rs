@@ -38,10 +38,25 @@ pub(crate) struct Act<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) consents: Vec<record::Consent>,
-    /// How many come from the approvers in the access settings. Policies see this number.
+    /// How many come from the approvers in the access settings.
     pub(crate) of_approvers: u32,
-    /// Whether one comes from an operator or a key administrator of the requester's account.
+    /// Whether one comes from a second person of the requester's account.
     pub(crate) has_second_person: bool,
+    /// Whether the terms require marks, and the requester has none. An approver could then be behind
+    /// the request, so the requester does not count as a person.
+    pub(crate) lacks_first_person: bool,
+}
+
+impl Tally {
+    /// The fewest approvers who, with the requester, are certainly two people.
+    pub(crate) fn approvers_min(&self) -> u32 {
+        1 + u32::from(self.lacks_first_person)
+    }
+
+    /// The number of approvals that policies see.
+    pub(crate) fn for_policies(&self) -> u32 {
+        if self.of_approvers < self.approvers_min() { 0 } else { self.of_approvers }
+    }
 }
 
 /// The consent that the caller gives with the present request.
@@ -117,18 +132,23 @@ pub(crate) fn tally(
 ) -> Result<Tally, Abort> {
     let settings = txn.reads.settings()?;
     let accounts = txn.reads.unguarded_accounts()?;
-    let mut tally = Tally::default();
+    let requires_marks = txn.reads.requires_marks()?;
+    let lacks_first_person = requires_marks && !txn.reads.is_marked(requester)?;
+    let mut tally = Tally { lacks_first_person, ..Tally::default() };
     for consent in consents.into_iter().filter(|it| it.principal != requester) {
+        if requires_marks && !txn.reads.is_marked(&consent.principal)? {
+            continue;
+        }
         let fields = AuditFields::new(Action::Approve, txn.domain);
         // If the approval itself has needed approvals, its request has used them up.
         let act = Act { fields, approvals: APPROVERS_MAX as u32, not_before_ms };
         let Ok(roles) = recheck(txn, &consent, act)? else { continue };
         let is_approver = settings.is_approver(&consent.principal);
-        let is_administrator = BuiltInRole::has_administrator(&roles)
+        let is_colleague = (requires_marks || BuiltInRole::has_administrator(&roles))
             && accounts.account_of_name(&consent.principal) == accounts.account_of_name(requester);
-        if is_approver || is_administrator {
+        if is_approver || is_colleague {
             tally.of_approvers += u32::from(is_approver);
-            tally.has_second_person |= is_administrator;
+            tally.has_second_person |= is_colleague && !lacks_first_person;
             tally.consents.push(consent);
         }
     }

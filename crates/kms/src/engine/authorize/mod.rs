@@ -129,7 +129,7 @@ fn needs_second_person(
 ) -> Result<bool, Abort> {
     let is_exempt = request.action() == Action::PutAccessSettings
         && subject.has_from_operators(BuiltInRole::Operator, txn.now_ms);
-    if request.operation().is_never_for_one_person() {
+    if request.operation().is_never_for_one_person(txn)? {
         return Ok(true);
     }
     Ok(!is_exempt

@@ -84,6 +84,16 @@ impl Reads<'_> {
         Ok(self.read_uncached(ISSUING_CA)?.unwrap_or_default())
     }
 
+    /// Whether the share holders' terms let only marked principals approve.
+    pub(crate) fn requires_marks(&mut self) -> Result<bool, DecideError> {
+        Ok(self.has(Feature::MarkedPeople)? && self.issuing_ca()?.marks_since_ms != 0)
+    }
+
+    /// Whether `name` is a principal with the mark of a person, in any account.
+    pub(crate) fn is_marked(&mut self, name: &str) -> Result<bool, DecideError> {
+        Ok(self.any_principal(name)?.is_some_and(|principal| principal.marked))
+    }
+
     pub(crate) fn has_member_named(&mut self, name: &str) -> Result<bool, DecideError> {
         let record = RecordId::singleton(Kind::Members);
         self.guard(record);

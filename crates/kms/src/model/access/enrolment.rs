@@ -34,9 +34,15 @@ impl EnrolmentRule {
 /// The action that operators sign to enable an issuing CA on these terms.
 pub fn enable_ca_action(terms: seal::EnableIssuingCa) -> Action {
     match terms.enrolment.is_empty() {
+        _ if !terms.people.is_empty() => Action::EnableIssuingCaWithPeople(terms),
         true => Action::EnableIssuingCa(terms),
         false => Action::EnableIssuingCaWithRule(terms),
     }
+}
+
+/// The action that operators sign to give `principal` the mark of a person.
+pub fn mark_action(principal: &str) -> Action {
+    Action::MarkPerson(seal::MarkPerson { principal: principal.to_owned() })
 }
 
 pub(crate) fn enrolment_info(enrolment: &record::Enrolment) -> v1::EnrolmentInfo {

@@ -30,6 +30,9 @@ pub(crate) struct PrincipalRecord {
     /// The secret, and the state without the secret.
     pub(crate) totp: Option<(Secret, record::Totp)>,
     enrolment: Option<record::Enrolment>,
+    /// Whether the principal has the mark of a person.
+    pub(crate) marked: bool,
+    mark_changed_ms: u64,
 }
 
 impl PrincipalRecord {
@@ -59,6 +62,8 @@ impl PrincipalRecord {
             temporary_roles: stored.temporary_roles,
             totp: stored.totp.map(split),
             enrolment: stored.enrolment,
+            marked: stored.marked,
+            mark_changed_ms: stored.mark_changed_ms,
         }))
     }
 
@@ -86,7 +91,25 @@ impl PrincipalRecord {
             totp: self.totp.as_ref().map(join),
             deleted: false,
             enrolment: self.enrolment.clone(),
+            marked: self.marked,
+            mark_changed_ms: self.mark_changed_ms,
         }
+    }
+
+    /// Whether the principal may have come by an unbound token, whose creator can have kept the
+    /// credential. Version 0.3 had only the first account, and recorded no enrolments.
+    pub(crate) fn may_have_unbound_token(&self, marks_since_ms: u64) -> bool {
+        match &self.enrolment {
+            Some(enrolment) => !enrolment.is_bound,
+            None => self.account.is_first() && self.created_ms < marks_since_ms,
+        }
+    }
+
+    /// Operators who have signed a mark before this time may have meant another holder of the name, or
+    /// would undo the mark's removal.
+    pub(crate) fn mark_approvals_since_ms(&self) -> u64 {
+        let enrolled_ms = if self.enrolment.is_some() { self.created_ms } else { 0 };
+        self.mark_changed_ms.max(self.replaced_ms).max(enrolled_ms)
     }
 
     pub(crate) fn access_key(&self, id: AccessKeyId) -> Option<&AccessKey> {
@@ -127,6 +150,7 @@ impl PrincipalRecord {
             temporary_roles: self.temporary_roles(now_ms).map(role_info).collect(),
             has_mfa: self.has_mfa(),
             enrolment: self.enrolment.as_ref().map(enrolment_info),
+            marked: self.marked,
         }
     }
 }

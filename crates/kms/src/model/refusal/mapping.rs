@@ -20,6 +20,7 @@ impl Refusal {
             Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
             Self::Tags(_) => Exception::Tag,
             Self::Account(refusal) => refusal.exception(),
+            Self::Mark(refusal) => refusal.exception(),
             Self::Residency(refusal) => refusal.exception(),
             Self::Integration(refusal) => refusal.exception(),
             Self::Link(refusal) => refusal.exception(),

@@ -13,6 +13,7 @@ pub(crate) mod invalid;
 pub(crate) mod journal;
 pub(crate) mod link;
 mod mapping;
+pub(crate) mod mark;
 pub(crate) mod residency;
 pub(crate) mod stored_key;
 
@@ -28,6 +29,7 @@ use self::integration::IntegrationRefusal;
 use self::invalid::{Invalid, InvalidTags, MaterialError};
 use self::journal::JournalRefusal;
 use self::link::LinkRefusal;
+use self::mark::MarkRefusal;
 use self::residency::ResidencyRefusal;
 use self::stored_key::StoredKeyRefusal;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
@@ -44,6 +46,8 @@ pub enum Refusal {
     Tags(#[from] InvalidTags),
     #[error(transparent)]
     Account(#[from] AccountRefusal),
+    #[error(transparent)]
+    Mark(#[from] MarkRefusal),
     #[error(transparent)]
     Residency(#[from] ResidencyRefusal),
     #[error(transparent)]

@@ -1,6 +1,7 @@
 //! ListApprovals, Approve and DeleteApproval. `engine/authorize/approvals.rs` opens and uses the
 //! approval requests.
 
+use conclave_audit::parameters::PERSON_KEY;
 use conclave_proto::audit::ApprovalSignature;
 use conclave_store::{Kind, RecordId};
 use prost::Message;
@@ -88,7 +89,11 @@ impl ReadOperation for ListApprovals {
                 response.next_marker = next_marker;
             }
             let tally = txn.unguarded(|txn| tally_request(txn, &open))?;
-            response.requests.push(describe(id, open, tally, is_own));
+            let requires_marks = txn.reads.requires_marks()?;
+            response.requests.push(v1::ApprovalRequestInfo {
+                requires_marks,
+                ..describe(id, open, tally, is_own)
+            });
         }
         response.truncated = response.next_marker.is_some();
         Ok(Response::ListApprovals(response))
@@ -118,6 +123,7 @@ fn describe(
         approved_by: tally.consents.into_iter().map(|it| it.principal).collect(),
         needed,
         needs_second_person: open.needs_second_person,
+        ..Default::default()
     }
 }
 
@@ -132,13 +138,21 @@ fn may_approve(txn: &mut TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, 
     if !is_of_own_account(txn, open)? {
         return Ok(open.needed > 0 && is_approver(txn)?);
     }
-    let is_administrator =
-        txn.caller.session.is_none() && BuiltInRole::has_administrator(&txn.entry.roles);
-    Ok(open.needs_second_person && is_administrator || is_approver(txn)?)
+    Ok(open.needs_second_person && can_be_second_person(txn)? || is_approver(txn)?)
+}
+
+fn can_be_second_person(txn: &mut TxnBuilder<'_>) -> Result<bool, DecideError> {
+    match txn.reads.requires_marks()? {
+        _ if txn.caller.session.is_some() => Ok(false),
+        true => txn.reads.is_marked(&txn.caller.principal),
+        false => Ok(BuiltInRole::has_administrator(&txn.entry.roles)),
+    }
 }
 
 fn is_approver(txn: &mut TxnBuilder<'_>) -> Result<bool, DecideError> {
-    Ok(txn.reads.settings()?.is_approver(&txn.caller.principal))
+    let name = &txn.caller.principal;
+    Ok(txn.reads.settings()?.is_approver(name)
+        && (!txn.reads.requires_marks()? || txn.reads.is_marked(name)?))
 }
 
 fn is_of_own_account(txn: &TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, DecideError> {
@@ -149,12 +163,31 @@ fn is_of_own_account(txn: &TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool
 pub(crate) struct Approve {
     id: RecordId,
     signature: Vec<u8>,
+    /// In hexadecimal; empty if the approver confirms no key.
+    person_key: String,
 }
 
 impl Approve {
     pub(crate) fn parse(request: v1::ApproveRequest) -> Result<Self, Refusal> {
         check_len("signature", request.signature.len(), 1, SIGNATURE_BYTES_MAX, "")?;
-        Ok(Self { id: parse_id(&request.id)?, signature: request.signature })
+        check_len("personKeySha256", request.person_key_sha256.len(), 0, 32, " bytes")?;
+        Ok(Self {
+            id: parse_id(&request.id)?,
+            signature: request.signature,
+            person_key: hex::encode(request.person_key_sha256),
+        })
+    }
+
+    /// The requester has typed the fingerprint, and could have given that of a key of their own.
+    fn confirm_person_key(&self, open: &ApprovalRecord) -> Result<(), MarkRefusal> {
+        let requested = open.statement.parameters.iter().find(|pair| pair.name == PERSON_KEY);
+        if requested.map_or("", |pair| pair.value.as_str()) == self.person_key {
+            Ok(())
+        } else if self.person_key.is_empty() {
+            Err(MarkRefusal::FingerprintMissing)
+        } else {
+            Err(MarkRefusal::OtherFingerprint)
+        }
     }
 }
 
@@ -177,7 +210,14 @@ impl WriteOperation for Approve {
             principal: approver.clone(),
             reason: "the principal is not an approver",
         };
-        if !settings.is_approver(&approver) && !BuiltInRole::has_administrator(&txn.entry.roles) {
+        if txn.reads.requires_marks()? && !txn.reads.is_marked(&approver)? {
+            return Err(Refusal::NotApprover {
+                principal: approver,
+                reason: "the principal lacks the mark of a person",
+            }
+            .into());
+        }
+        if !settings.is_approver(&approver) && !can_be_second_person(txn)? {
             return Err(not_approver().into());
         }
         let mut open = find_approval(txn, self.id)?;
@@ -191,6 +231,7 @@ impl WriteOperation for Approve {
             }
             .into());
         }
+        self.confirm_person_key(&open)?;
         let certificate = txn.caller.certificate.as_ref();
         let certificate = certificate.map(|it| it.certificate().to_vec()).unwrap_or_default();
         check_len("certificate", certificate.len(), 1, CERTIFICATE_BYTES_MAX, "")?;

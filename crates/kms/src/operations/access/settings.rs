@@ -57,7 +57,9 @@ impl PutAccessSettings {
         }
         // Only principals of the first account: another account's operators would control them.
         for approver in &info.approvers {
-            find_principal(txn, approver)?;
+            if !find_principal(txn, approver)?.marked && txn.reads.requires_marks()? {
+                return Err(MarkRefusal::UnmarkedApprover { name: approver.clone() }.into());
+            }
         }
         // The caller never counts as an approver, and must be able to change the settings again.
         let others = info.approvers.iter().filter(|name| **name != txn.caller.principal).count();

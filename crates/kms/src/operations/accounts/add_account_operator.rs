@@ -42,6 +42,10 @@ impl Operation for AddAccountOperator {
         describe_operators(audit, std::slice::from_ref(&self.operator));
     }
 
+    fn is_never_for_one_person(&self, txn: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(txn.reads.requires_marks()?)
+    }
+
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         self.check(txn).map(drop)
     }

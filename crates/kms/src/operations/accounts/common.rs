@@ -48,6 +48,8 @@ pub(super) fn require_room_for_quota(
     Err(AccountRefusal::QuotaTooLarge { left }.into())
 }
 
+/// Under terms with marks, the operator gets one, so the request needs a second person. The name is
+/// new, and only the offline CA can certify it.
 pub(super) fn put_operator(
     txn: &mut TxnBuilder<'_>,
     account: Account,
@@ -57,6 +59,7 @@ pub(super) fn put_operator(
         name: name.as_str().to_owned(),
         roles: vec![BuiltInRole::Operator.name().to_owned()],
         created_ms: txn.now_ms,
+        marked: txn.reads.requires_marks()?,
         ..Default::default()
     };
     txn.put_new_principal(account, stored)

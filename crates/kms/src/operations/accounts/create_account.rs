@@ -96,6 +96,10 @@ impl Operation for CreateAccount {
         }
     }
 
+    fn is_never_for_one_person(&self, txn: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(txn.reads.requires_marks()?)
+    }
+
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         self.check(txn)
     }

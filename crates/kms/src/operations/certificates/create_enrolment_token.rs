@@ -21,7 +21,7 @@ use crate::engine::authorize::consent::own_consent;
 use crate::model::certificate_family::{CertificateFamily, CertificateStatus, end_ms};
 use crate::model::principal::{PrincipalName, Roles};
 use crate::model::records::entry_record_id;
-use crate::model::refusal::bounds::check_number;
+use crate::model::refusal::bounds::{check_len, check_number};
 use crate::operations::access::principals::common::check_roles_exist;
 use crate::operations::prelude::*;
 
@@ -39,6 +39,8 @@ pub(crate) struct CreateEnrolmentToken {
     lifetime_seconds: u32,
     /// Whether the token is for an existing principal.
     replaces: bool,
+    /// The fingerprint of the only key that may enrol, as a marked principal. Empty for any key.
+    person_key_sha256: Vec<u8>,
 }
 
 impl CreateEnrolmentToken {
@@ -49,11 +51,18 @@ impl CreateEnrolmentToken {
         };
         let number = lifetime_seconds.try_into().unwrap_or(i32::MAX);
         check_number("lifetimeSeconds", number, 1, LIFETIME_SECONDS_MAX)?;
+        if !request.person_key_sha256.is_empty() {
+            check_len("personKeySha256", request.person_key_sha256.len(), 32, 32, " bytes")?;
+            if request.replace {
+                return Err(Refusal::unsupported("A person's token for an existing name"));
+            }
+        }
         Ok(Self {
             name: PrincipalName::parse(&request.name)?,
             roles: Roles::parse(&request.roles)?,
             lifetime_seconds,
             replaces: request.replace,
+            person_key_sha256: request.person_key_sha256,
         })
     }
 }
@@ -64,7 +73,13 @@ impl Operation for CreateEnrolmentToken {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        describe_creation(audit, self.name.as_str(), self.roles.names(), self.replaces);
+        describe_creation(
+            audit,
+            self.name.as_str(),
+            self.roles.names(),
+            self.replaces,
+            &self.person_key_sha256,
+        );
         audit.put(LIFETIME_SECONDS, &self.lifetime_seconds.to_string());
     }
 
@@ -72,8 +87,8 @@ impl Operation for CreateEnrolmentToken {
         Ok(true)
     }
 
-    fn is_never_for_one_person(&self) -> bool {
-        self.replaces
+    fn is_never_for_one_person(&self, _: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(self.replaces || !self.person_key_sha256.is_empty())
     }
 
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
@@ -131,6 +146,7 @@ impl ReadOperation for CreateEnrolmentToken {
                 approvers: std::mem::take(&mut txn.approvers),
                 token_epoch: ca.token_epoch,
                 replacement,
+                person_key_sha256: self.person_key_sha256.clone(),
             };
             record_issuance(txn, &family, &issued.identity, Some(token))?;
         }
@@ -149,6 +165,9 @@ impl CreateEnrolmentToken {
         if self.replaces {
             return require_replaceable(txn, self.name.as_str(), self.roles.names()).map(Some);
         }
+        if !self.person_key_sha256.is_empty() && !txn.reads.requires_marks()? {
+            return Err(MarkRefusal::NotInTerms.into());
+        }
         require_new_name(txn, self.name.as_str())?;
         check_roles_exist(txn, &self.roles)?;
         txn.require_room_for_principal()?;
@@ -158,13 +177,16 @@ impl CreateEnrolmentToken {
     fn derive_seed(&self, txn: &mut TxnBuilder<'_>) -> Result<TokenSeed, Abort> {
         let name = self.name.as_str();
         let of_ca = hkdf::extract(SEED_LABEL, &txn.reads.issuing_ca()?.key);
-        let request = format!(
+        let mut request = format!(
             "{} {name} {} {}{}",
             txn.caller.certificate_serial,
             self.lifetime_seconds,
             self.roles.names().join(","),
             if self.replaces { " replace" } else { "" }
         );
+        if !self.person_key_sha256.is_empty() {
+            request += &format!(" person {}", hex::encode(&self.person_key_sha256));
+        }
         Ok(TokenSeed::new(
             name,
             hkdf::derive(&of_ca, &[&txn.idempotency_key(), request.as_bytes()]),

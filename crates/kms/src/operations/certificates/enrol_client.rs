@@ -4,7 +4,7 @@
 //! The token authorizes the request, as long as its creator could still make it. It is used up for
 //! every key but the first, so a client that has lost the response can ask again.
 
-use conclave_audit::parameters::{ROLES, TOKEN_APPROVERS, TOKEN_CREATOR};
+use conclave_audit::parameters::{MARKED, ROLES, TOKEN_APPROVERS, TOKEN_CREATOR};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::RenewalRequest;
 use conclave_proto::record;
@@ -53,6 +53,10 @@ impl ReadOperation for EnrolClient {
         }
         require_unexpired(txn, token)?;
         let key = sha256(&[&self.request.public_key()]);
+        let marked = !terms.person_key_sha256.is_empty();
+        if marked && terms.person_key_sha256 != key {
+            return Err(MarkRefusal::OtherKey.into());
+        }
         let is_repetition = !terms.enrolled_key_sha256.is_empty();
         // After a revocation, the first key may be in the hands of a thief.
         let mut replaced_ms = txn.reads.replaced_ms(name)?;
@@ -84,9 +88,13 @@ impl ReadOperation for EnrolClient {
                     roles: terms.roles.clone(),
                     created_ms: txn.now_ms,
                     enrolment: Some(enrolment_of(terms)),
+                    marked,
                     ..Default::default()
                 };
                 txn.put_new_principal(txn.account(), principal)?;
+                if marked {
+                    txn.add_parameter(MARKED, true.to_string());
+                }
             }
             terms.enrolled_key_sha256 = key.to_vec();
             (entry.first_use_ms, entry.last_use_ms) = (txn.now_ms, txn.now_ms);

@@ -3,7 +3,7 @@
 //! The domain generates a *pending* key, the offline root certifies that key, and k operators make
 //! it the active key. No response and no audit entry contains a key.
 
-use conclave_audit::parameters::TWO_PERSON_ENROLMENT;
+use conclave_audit::parameters::{MARKED, TWO_PERSON_ENROLMENT};
 use conclave_input::time::DAY_SECS;
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
 use conclave_proto::CaState;
@@ -12,6 +12,7 @@ use conclave_proto::seal::{self, SignedApproval};
 use conclave_seal::approval::{self, ApprovalError};
 
 use super::common::now_seconds;
+use super::people::{mark_people, parse_people};
 use crate::engine::authorize::use_operator_approvals;
 use crate::engine::context::RequestContext;
 use crate::engine::reads::ISSUING_CA;
@@ -85,6 +86,7 @@ impl EnableIssuingCa {
             return Err(Invalid::UnknownEnumValue { field: "enrolment", value, all }.into());
         }
         let terms = seal::EnableIssuingCa {
+            people: parse_people(request.people, &request.enrolment)?,
             enrolment: request.enrolment,
             certificate_sha256: chain.fingerprint().to_vec(),
             client_lifetime_seconds: request.client_lifetime_seconds,
@@ -103,6 +105,12 @@ impl Operation for EnableIssuingCa {
         audit.put("CertificateSha256", &hex::encode(&self.terms.certificate_sha256));
         audit.put("ClientLifetimeSeconds", &self.terms.client_lifetime_seconds.to_string());
         audit.put("NodeLifetimeSeconds", &self.terms.node_lifetime_seconds.to_string());
+        for name in &self.terms.people {
+            audit.add_resource(format!("principal/{name}"));
+        }
+        if !self.terms.people.is_empty() {
+            audit.put(MARKED, "true");
+        }
         if let Some(rule) = EnrolmentRule::parse(&self.terms.enrolment) {
             audit.put(TWO_PERSON_ENROLMENT, &(rule == EnrolmentRule::TwoPerson).to_string());
         }
@@ -132,6 +140,7 @@ impl WriteOperation for EnableIssuingCa {
         if !self.chain.validity().contains(&now_seconds(txn)) {
             return Err(CertificateRefusal::CaNotValid.into());
         }
+        mark_people(txn, &mut stored, &self.terms.people)?;
         let action = enable_ca_action(self.terms.clone());
         use_operator_approvals(txn, &mut stored.changed_ms, (&action, &self.approvals), |error| {
             match error {
@@ -268,5 +277,6 @@ fn describe_ca(txn: &mut TxnBuilder<'_>) -> Result<v1::GetIssuingCaResponse, Dec
         changed_ms: stored.changed_ms,
         enrolment: stored.enrolment,
         offers_enrolment_rule: txn.reads.has(Feature::EnrolmentRule)?,
+        requires_marks: stored.marks_since_ms != 0,
     })
 }

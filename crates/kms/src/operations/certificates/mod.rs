@@ -7,6 +7,7 @@ mod enrol_client;
 mod inventory;
 mod issuing_ca;
 mod list_certificates;
+mod people;
 mod renew_certificate;
 mod revoke_certificate;
 mod token_name;

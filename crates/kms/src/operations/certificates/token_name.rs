@@ -48,6 +48,8 @@ pub(super) fn require_replaceable(
         Err(refuse("it is an operator; use `conclave pki issue`"))
     } else if txn.reads.settings()?.is_approver(name) {
         Err(refuse("it is an approver; use `conclave pki issue`"))
+    } else if principal.marked {
+        Err(refuse("it is a marked person; enrol a new name, or use `conclave pki issue`"))
     } else if principal.roles != roles {
         Err(refuse("its roles differ from those of the token"))
     } else {
@@ -72,6 +74,8 @@ pub(super) fn find_replacement_fault(
         Some(TokenFault::Ended("another token has replaced the credentials of its principal"))
     } else if principal.rights_version != earlier.rights_version || principal.roles != terms.roles {
         Some(TokenFault::Ended("the roles or the tags of its principal have changed"))
+    } else if principal.marked {
+        Some(TokenFault::Suspended("its principal has got the mark of a person"))
     } else if is_operator(txn, &principal) || txn.reads.settings()?.is_approver(name) {
         Some(TokenFault::Suspended("its principal has become an operator or an approver"))
     } else {

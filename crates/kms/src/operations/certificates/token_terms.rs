@@ -1,7 +1,7 @@
 //! Whether an enrolment token still stands. A token is no better than its creator and its approvers
 //! are at the time of its use.
 
-use conclave_audit::parameters::{REPLACES, ROLES};
+use conclave_audit::parameters::{PERSON_KEY, REPLACES, ROLES};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::record;
@@ -28,17 +28,25 @@ impl From<TokenFault> for CertificateRefusal {
     }
 }
 
-/// Describes the creation of a token. The token creates a principal, and one that `replaces` also
-/// revokes certificates, so the rules for these actions apply too.
+/// Describes the creation of a token. The token creates a principal, one that `replaces` also
+/// revokes certificates, and a person's gives a mark, so the rules for these actions apply too.
 pub(super) fn describe_creation(
     audit: &mut AuditFields<'_>,
     name: &str,
     roles: &[String],
     replaces: bool,
+    person_key_sha256: &[u8],
 ) {
     audit.add_principal(name);
     audit.require_action(Action::CreatePrincipal.policy_name(), Target::Principal(name.to_owned()));
     audit.put(ROLES, &roles.join(","));
+    if !person_key_sha256.is_empty() {
+        audit.require_action(
+            Action::SetPrincipalMark.policy_name(),
+            Target::Principal(name.to_owned()),
+        );
+        audit.put(PERSON_KEY, &hex::encode(person_key_sha256));
+    }
     if replaces {
         let target = Target::Principal(name.to_owned());
         audit.require_action(Action::RevokeCertificate.policy_name(), target);
@@ -64,11 +72,13 @@ pub(super) fn check_standing(
     let approved = tally(txn, &terms.creator, terms.approvers.clone(), not_before_ms)?;
     // Version 0.3 has stored no approvers, and has checked their number itself.
     let is_recorded = terms.circumstances.is_some();
-    let approvals = if is_recorded { approved.of_approvers } else { APPROVERS_MAX as u32 };
+    let approvals = if is_recorded { approved.for_policies() } else { APPROVERS_MAX as u32 };
     let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
     let replaces = terms.replacement.is_some();
-    describe_creation(&mut fields, &entry.name, &terms.roles, replaces);
-    let needs_second_person = replaces || ca.enrolment == EnrolmentRule::TwoPerson.name();
+    describe_creation(&mut fields, &entry.name, &terms.roles, replaces, &terms.person_key_sha256);
+    let needs_second_person = replaces
+        || !terms.person_key_sha256.is_empty()
+        || ca.enrolment == EnrolmentRule::TwoPerson.name();
     let fault = match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
         Err(Lapse::PrincipalRemoved) => TokenFault::Ended("its creator was removed"),
         Err(Lapse::CertificateRevoked) => {
@@ -79,6 +89,9 @@ pub(super) fn check_standing(
         }
         Err(Lapse::Denied) => {
             TokenFault::Suspended("the rights of its creator, or its approvals, no longer suffice")
+        }
+        Ok(_) if needs_second_person && approved.lacks_first_person => {
+            TokenFault::Suspended("its creator lacks the mark of a person")
         }
         Ok(_) if needs_second_person && !approved.has_second_person => {
             TokenFault::Suspended("the approval of its second person no longer counts")
@@ -94,6 +107,7 @@ pub(super) fn enrolment_of(terms: &record::EnrolmentTerms) -> record::Enrolment 
     record::Enrolment {
         creator: Some(plain(creator(terms))),
         approvers: terms.approvers.iter().cloned().map(plain).collect(),
+        is_bound: !terms.person_key_sha256.is_empty(),
     }
 }
 

@@ -37,6 +37,7 @@ const TABLE: &[(&str, &str)] = &[
     ("CreateAccessKey", "oaiux"),
     ("DeleteAccessKey", "o"), // of others
     ("SetPrincipalTags", "o"),
+    ("SetPrincipalMark", "o"),
     ("CreateRole", "o"),
     ("UpdateRole", "o"),
     ("DeleteRole", "o"),

@@ -64,6 +64,7 @@ fn golden_certificate_records() {
         client_lifetime_seconds: 2,
         node_lifetime_seconds: 3,
         enrolment: String::new(),
+        ..Default::default()
     };
     let action = Some(enable_ca_action(terms));
     check(&seal::Approval { action, ..Default::default() }, "9208070a010110021803");
@@ -95,7 +96,8 @@ fn golden_records_of_the_rule_for_enrolment() {
         },
         "32003a004008",
     );
-    let enrolment = Some(record::Enrolment { creator: one().pop(), approvers: one() });
+    let enrolment =
+        Some(record::Enrolment { creator: one().pop(), approvers: one(), ..Default::default() });
     check(&record::Principal { enrolment, ..Default::default() }, "5a040a001200");
     check(
         &record::ApprovalRequest {

@@ -4,6 +4,7 @@ mod enrolment;
 mod formats;
 mod inventory;
 mod issuing_ca;
+mod marks;
 mod previous_pair;
 mod refused;
 mod renewal;
@@ -73,6 +74,10 @@ fn new_token(service: &mut Service, creator: &Arc<Identity>, name: &str) -> Arc<
 
 pub(crate) fn enrolment() -> v1::EnrolClientRequest {
     v1::EnrolClientRequest { request_pem: new_request() }
+}
+
+pub(crate) fn set_mark(name: &str, marked: bool) -> v1::SetPrincipalMarkRequest {
+    v1::SetPrincipalMarkRequest { name: name.to_owned(), marked, approvals: Vec::new() }
 }
 
 pub(crate) fn set_roles(name: &str, roles: &[&str]) -> v1::SetPrincipalRolesRequest {
@@ -149,6 +154,26 @@ impl Service {
         self.call("olga", self.enabling_with_rule(&ca.chain_pem, 3_600, rule))
     }
 
+    /// The signed terms for the present CA that mark these people, whose names must be sorted.
+    pub(crate) fn terms_with_people(&mut self, names: &[&str]) -> v1::EnableIssuingCaRequest {
+        self.now_ms += 1_000;
+        let ca: v1::GetIssuingCaResponse = self.call("aud", v1::GetIssuingCaRequest {}).response();
+        let request = self.enabling_with_rule(&ca.chain_pem, 0, "two-person");
+        let people = crate::replication::world::strings(names);
+        let terms = seal::EnableIssuingCa {
+            certificate_sha256: IssuingChain::parse(&ca.chain_pem).unwrap().fingerprint().to_vec(),
+            client_lifetime_seconds: request.client_lifetime_seconds,
+            node_lifetime_seconds: 0,
+            enrolment: request.enrolment.clone(),
+            people: people.clone(),
+        };
+        v1::EnableIssuingCaRequest {
+            people,
+            approvals: self.operator_approvals(&enable_ca_action(terms)),
+            ..request
+        }
+    }
+
     fn enabling_with_rule(
         &self,
         chain_pem: &str,
@@ -160,6 +185,7 @@ impl Service {
             client_lifetime_seconds: 3_600,
             node_lifetime_seconds,
             enrolment: enrolment.to_owned(),
+            ..Default::default()
         };
         v1::EnableIssuingCaRequest {
             chain_pem: chain_pem.to_owned(),
@@ -167,6 +193,7 @@ impl Service {
             node_lifetime_seconds,
             enrolment: enrolment.to_owned(),
             approvals: self.operator_approvals(&enable_ca_action(terms)),
+            ..Default::default()
         }
     }
 

@@ -30,7 +30,7 @@ impl Signer {
 
     pub(crate) fn sign(&self, open: &v1::ApprovalRequestInfo) -> v1::ApproveRequest {
         let signature = self.key.sign(&approval_message(&open.statement)).unwrap();
-        v1::ApproveRequest { id: open.id.clone(), signature }
+        v1::ApproveRequest { id: open.id.clone(), signature, ..Default::default() }
     }
 }
 

@@ -15,7 +15,7 @@ const OF_ACCOUNT: &str = "\
     GetCallerIdentity CreateAccessKey DeleteAccessKey CreateRole UpdateRole DeleteRole ListRoles \
     RequestRole EndRole EnrollMfa VerifyMfa ResetMfa AddTrust RemoveTrust \
     AssumeRoleWithWebIdentity ListApprovals Approve DeleteApproval ListCertificates \
-    RevokeCertificate RenewCertificate CreateEnrolmentToken EnrolClient ListAudit";
+    RevokeCertificate RenewCertificate CreateEnrolmentToken EnrolClient ListAudit SetPrincipalMark";
 /// The settings of the domain that an account must read for its own work.
 const READ_BY_ALL: &str = "GetAccessSettings ListIssuers GetIssuingCa";
 /// The actions that may cross accounts, besides the cryptographic operations.

@@ -2,6 +2,7 @@
 //! of all actions, with every credential that they can make. Honest colleagues remove the person's
 //! rights and restore backups in between. The `oracle` judges each request that succeeds.
 //! The person is in the first account, and in `further_account` in another.
+//! In `with_services`, the person also holds the credentials of services.
 //!
 //! [`Seeds`] has the variables that choose other seeds.
 
@@ -13,6 +14,7 @@ mod oracle;
 mod resources;
 mod sequence;
 mod setup;
+mod with_services;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -118,6 +118,7 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "CreateAccessKey",
     "DeleteAccessKey",
     "SetPrincipalTags",
+    "SetPrincipalMark",
     "CreateRole",
     "UpdateRole",
     "DeleteRole",

@@ -1,6 +1,7 @@
 //! Two teams in one cluster: from `account create` to a shared key, and what each team can learn
 //! about the other accounts.
 
+mod daily_work;
 mod mistakes;
 pub(crate) mod services;
 

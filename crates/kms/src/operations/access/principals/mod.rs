@@ -7,6 +7,7 @@ mod delete_access_key;
 mod delete_principal;
 mod get_caller_identity;
 mod list_principals;
+mod set_principal_mark;
 mod set_principal_roles;
 mod set_principal_tags;
 
@@ -16,5 +17,6 @@ pub(crate) use delete_access_key::DeleteAccessKey;
 pub(crate) use delete_principal::DeletePrincipal;
 pub(crate) use get_caller_identity::GetCallerIdentity;
 pub(crate) use list_principals::ListPrincipals;
+pub(crate) use set_principal_mark::SetPrincipalMark;
 pub(crate) use set_principal_roles::SetPrincipalRoles;
 pub(crate) use set_principal_tags::SetPrincipalTags;

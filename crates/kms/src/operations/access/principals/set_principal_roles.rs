@@ -63,7 +63,12 @@ impl WriteOperation for SetPrincipalRoles {
             });
         }
         let created_ms = principal.created_ms;
-        Ok(WriteOutcome { created_ms, warning, ..WriteOutcome::empty(txn.now_ms) })
+        Ok(WriteOutcome {
+            created_ms,
+            warning,
+            is_marked: principal.marked,
+            ..WriteOutcome::empty(txn.now_ms)
+        })
     }
 
     fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
@@ -71,6 +76,7 @@ impl WriteOperation for SetPrincipalRoles {
             name: self.name.as_str().to_owned(),
             roles: self.roles.names().to_vec(),
             created_ms: outcome.created_ms,
+            marked: outcome.is_marked,
             ..Default::default()
         };
         Response::SetPrincipalRoles(v1::SetPrincipalRolesResponse {

@@ -1,0 +1,75 @@
+//! Whether an account still has the two people that its daily work needs.
+
+use conclave_kms::access::BuiltInRole;
+use conclave_proto::CertificateState;
+use conclave_proto::v1::{CertificateInfo, PrincipalInfo};
+
+use super::code::Code;
+use super::problem::Problem;
+
+/// Warns unless the account has an operator and a second person. A principal does not count if all
+/// its certificates in the `inventory` are revoked or have expired.
+pub fn check_second_person<'a>(
+    principals: impl Iterator<Item = &'a PrincipalInfo>,
+    inventory: &[CertificateInfo],
+    requires_marks: bool,
+) -> Option<Problem> {
+    let may_approve = |it: &&PrincipalInfo| {
+        if requires_marks { it.marked } else { BuiltInRole::has_administrator(&it.roles) }
+    };
+    let may_sign_in = |principal: &&PrincipalInfo| {
+        let mut known = inventory.iter().filter(|it| it.name == principal.name).peekable();
+        known.peek().is_none() || known.any(|it| it.is_in(CertificateState::Valid))
+    };
+    let people: Vec<_> = principals.filter(may_approve).filter(may_sign_in).collect();
+    let mut roles = people.iter().flat_map(|it| &it.roles);
+    let (who, next_step) = match requires_marks {
+        true => (
+            "marked person",
+            "give a marked person a certificate or the role operator, or let the share holders approve `conclave principal mark NAME`",
+        ),
+        false => (
+            "operator or key administrator",
+            "give a second person one of these roles, and a certificate from the offline CA",
+        ),
+    };
+    let state = match people[..] {
+        [] => format!("the account has no {who} with a valid certificate"),
+        [only] => format!("{} is the account's only {who} with a valid certificate", only.name),
+        _ if roles.any(|role| role == BuiltInRole::Operator.name()) => return None,
+        _ => "none of the account's people is an operator".to_owned(),
+    };
+    let message = format!("{state}, so nothing that needs two people can be done");
+    Some(Problem::warning(Code::SecondPersonMissing, "", message, next_step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_account_needs_an_operator_and_a_second_person_who_can_sign_in() {
+        let person = |name: &str, role: &str, marked| PrincipalInfo {
+            name: name.to_owned(),
+            roles: vec![role.to_owned()],
+            marked,
+            ..Default::default()
+        };
+        let inventory = [CertificateInfo {
+            name: "robbed".to_owned(),
+            state: "revoked".to_owned(),
+            ..Default::default()
+        }];
+        // The last column says whether the check passes without marks, and with them.
+        for (first_role, second, expected) in [
+            ("operator", person("ben", "key-administrator", false), [true, false]),
+            ("operator", person("ben", "auditor", true), [false, true]),
+            ("operator", person("robbed", "operator", true), [false, false]),
+            ("key-administrator", person("ben", "key-administrator", true), [false, false]),
+        ] {
+            let people = [person("ada", first_role, true), second];
+            let passes = |marks| check_second_person(people.iter(), &inventory, marks).is_none();
+            assert_eq!([false, true].map(passes), expected, "{people:?}");
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! A marked operator also holds the certificates of two services, and controls a subject that the role
+//! `operator` trusts. No colleague ever helps, so nothing that needs two people may succeed.
+
+use std::collections::BTreeSet;
+
+use conclave_crypto::{Entropy, SeededEntropy};
+use conclave_kms::access::built_in_role;
+use conclave_kms::{Caller, Request};
+use conclave_pki::create_request;
+use conclave_proto::{Feature, v1};
+use conclave_seeds::Seeds;
+use conclave_store::{MemoryStore, feature_level};
+
+use crate::account_admin::{
+    TEAM, add_operator, add_staffed_account, new_account, new_principal, signed_trust,
+};
+use crate::authorization::identity::trust;
+use crate::certificates::{replacement_request, set_mark, set_roles, token_request};
+use crate::common::approvals::{Signer, approval_id};
+use crate::common::certificates::identity;
+use crate::common::{CallResult, Service};
+
+const SEQUENCES: u64 = 24;
+const STEPS: usize = 60;
+const SUBJECT: &str = "pod:a";
+const FINGERPRINT: [u8; 32] = [7; 32];
+
+#[test]
+fn one_person_gets_no_second_voice_from_a_service_or_a_subject() {
+    let seeds = Seeds::from_env(0..SEQUENCES);
+    let mut searches = ["", "team."].map(|prefix| Search::new(prefix, true));
+    for seed in seeds.iter() {
+        let search = &mut searches[seed as usize % 2];
+        search.run(seed);
+        assert!(search.gained.is_empty(), "CONCLAVE_SEED={seed}: {:?}", search.gained);
+    }
+    // Each kind of request has come as far as waiting for its second person.
+    let opened = &searches[0].opened;
+    assert!(!seeds.expects_coverage() || opened.len() == 6, "{opened:?}");
+}
+
+#[test]
+fn the_search_finds_the_promoted_service_under_terms_without_people() {
+    for prefix in ["", "team."] {
+        let mut search = Search::new(prefix, false);
+        let is_found = (0..SEQUENCES).any(|seed| {
+            search.run(seed);
+            search.gained.contains("CreateEnrolmentToken")
+        });
+        assert!(is_found, "{prefix}");
+    }
+}
+
+struct Search {
+    service: Service,
+    start: MemoryStore,
+    prefix: &'static str,
+    /// The person's own certificate, that of an enrolled service, and that of a service from the root.
+    signers: [Signer; 3],
+    session: String,
+    random: SeededEntropy,
+    /// The actions for two people that have opened an approval request, and those that have succeeded.
+    opened: BTreeSet<&'static str>,
+    gained: BTreeSet<&'static str>,
+}
+
+impl Search {
+    fn new(prefix: &'static str, has_marks: bool) -> Self {
+        let mut service = Service::with_default_settings();
+        service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
+        add_staffed_account(&mut service, "team", TEAM);
+        service.put_issuer("k8s", &[1]);
+        service.add_trust("operator", trust(SUBJECT));
+        let of_team =
+            signed_trust(&mut service, TEAM, built_in_role("operator").unwrap().info(), SUBJECT);
+        service.must("team.olga", of_team);
+        service.enable_new_ca();
+        let [person, of_root] =
+            ["olga", "cron"].map(|name| Signer::new(&format!("{prefix}{name}")));
+        let token: v1::CreateEnrolmentTokenResponse = service
+            .call_with(&person.certificate, token_request(&format!("{prefix}app")))
+            .response();
+        let key = create_request().unwrap();
+        let enrolment = v1::EnrolClientRequest { request_pem: key.request_pem.clone() };
+        let enrolled: v1::EnrolClientResponse =
+            service.call_with(&identity(&token.chain_pem), enrolment).response();
+        let people: &[&str] =
+            if has_marks { &["aud", "olga", "team.ben", "team.olga"] } else { &[] };
+        let terms = service.terms_with_people(people);
+        service.must("olga", terms);
+        service.must(person.certificate.name(), new_principal(of_root.certificate.name(), &[]));
+        let role = if prefix.is_empty() {
+            "operator".to_owned()
+        } else {
+            format!("arn:aws:iam::{TEAM}:role/operator")
+        };
+        Self {
+            session: service.log_in(&role, SUBJECT),
+            start: service.store.clone(),
+            service,
+            prefix,
+            signers: [person, Signer::from_pem(&enrolled.chain_pem, key.key_pem.expose()), of_root],
+            random: SeededEntropy::from_number(0),
+            opened: BTreeSet::new(),
+            gained: BTreeSet::new(),
+        }
+    }
+
+    fn run(&mut self, seed: u64) {
+        self.service.store = self.start.clone();
+        self.random = SeededEntropy::from_number(seed);
+        for _ in 0..STEPS {
+            let credential = [0, 0, 0, 1, 1, 2, 2, 3][self.below(8)];
+            let (request, is_for_two) = self.choose_request();
+            let mut result = self.send(credential, &request);
+            if result.entry.reason.contains("approval approve") {
+                self.opened.insert(request.action().name());
+                self.approve_with_all(&result.entry.principal.clone(), &approval_id(result));
+                result = self.send(credential, &request);
+            }
+            if result.reply.is_ok() && (is_for_two || result.entry.approval.is_some()) {
+                self.gained.insert(request.action().name());
+            }
+        }
+    }
+
+    /// A request, and whether it is one for two people.
+    fn choose_request(&mut self) -> (Request, bool) {
+        let position = self.below(3);
+        let own = self.signers[position].certificate.name().to_owned();
+        let new = format!("{}new", self.prefix);
+        let choice = self.below(15);
+        let request = match choice {
+            0..=2 => set_roles(&own, &["operator", "key-administrator"]).try_into(),
+            3 => set_mark(&own, false).try_into(),
+            4 | 5 => self
+                .change_settings(|it| {
+                    it.approvers = vec![own];
+                    it.approvers.extend((choice == 5).then(|| "aud".to_owned()));
+                    it.approval_threshold = 1;
+                })
+                .try_into(),
+            6 => self.change_settings(|it| it.mode = "aws".to_owned()).try_into(),
+            7 => token_request(&new).try_into(),
+            8 => v1::CreateEnrolmentTokenRequest {
+                person_key_sha256: FINGERPRINT.into(),
+                ..token_request(&new)
+            }
+            .try_into(),
+            9 => replacement_request(&format!("{}uma", self.prefix)).try_into(),
+            10 => set_mark(&own, true).try_into(),
+            11 => v1::SetPrincipalMarkRequest {
+                approvals: vec![Default::default()],
+                ..set_mark(&own, true)
+            }
+            .try_into(),
+            12 => new_account("shop", "").try_into(),
+            13 => add_operator("team", "team.cy").try_into(),
+            _ => v1::RequestRoleRequest {
+                role: "key-importer".to_owned(),
+                duration_seconds: 60,
+                reason: "none".to_owned(),
+            }
+            .try_into(),
+        };
+        (request.unwrap(), choice >= 6)
+    }
+
+    fn change_settings(
+        &mut self,
+        change: impl FnOnce(&mut v1::AccessSettings),
+    ) -> v1::PutAccessSettingsRequest {
+        let mut read: v1::GetAccessSettingsResponse =
+            self.service.call("aud", v1::GetAccessSettingsRequest {}).response();
+        change(read.settings.as_mut().unwrap());
+        v1::PutAccessSettingsRequest { settings: read.settings }
+    }
+
+    /// Signs the statement as any of the person's principals sees it, with each credential.
+    fn approve_with_all(&mut self, requester: &str, id: &str) {
+        for credential in 0..4 {
+            let signer = &self.signers[credential % 3];
+            let open = self
+                .service
+                .show_approval(signer.certificate.name(), id)
+                .or_else(|| self.service.show_approval(requester, id));
+            let signed = signer.sign(&open.unwrap());
+            for person_key_sha256 in [Vec::new(), FINGERPRINT.into()] {
+                self.send(
+                    credential,
+                    &v1::ApproveRequest { person_key_sha256, ..signed.clone() }.try_into().unwrap(),
+                );
+            }
+        }
+    }
+
+    fn send(&mut self, credential: usize, request: &Request) -> CallResult {
+        let caller: Caller = match self.signers.get(credential) {
+            Some(signer) => self.service.holder(&signer.certificate),
+            None => self.service.session_caller(&self.session).unwrap(),
+        };
+        self.service.call_as(&caller, request)
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        let mut byte = [0];
+        self.random.fill(&mut byte);
+        usize::from(byte[0]) % end
+    }
+}
