@@ -67,6 +67,10 @@ pub const PERSON_KEY: &str = "PersonKeySha256";
 pub const MARKED: &str = "Marked";
 /// The URL from which the leader fetches the keys of a followed issuer.
 pub const KEYS_URL: &str = "KeysUrl";
+/// Who approves the trusts of an issuer.
+pub const TRUST_RULE: &str = "TrustRule";
+/// In an approval request: the hash of the document with the subjects that get a role's rights.
+pub const TRUSTS_SHA256: &str = "TrustsSha256";
 
 /// The parameter with the [`Step`].
 const STEP: &str = "step";

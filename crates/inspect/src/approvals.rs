@@ -1,7 +1,7 @@
 //! Fetches approval requests, and checks them before a person signs.
 
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
-use conclave_audit::parameters::{PERSON_KEY, REPLACES};
+use conclave_audit::parameters::{PERSON_KEY, REPLACES, TRUSTS_SHA256};
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_kms::Action;
@@ -60,7 +60,7 @@ pub async fn fetch_checked(
         })?;
     }
     request.check_documents().map_err(unproven)?;
-    if request.is_for_token() {
+    if request.has_name_uses() {
         request.name_uses = fetch_name_uses(client, id).await?;
     }
     Ok(request)
@@ -118,6 +118,12 @@ impl OpenRequest {
         self.statement.parameters.iter().any(|pair| pair.name == PERSON_KEY)
     }
 
+    /// Whether the request gives somebody the rights of a name: it is for a token, or for a trusted role.
+    pub fn has_name_uses(&self) -> bool {
+        self.is_for_token()
+            || self.statement.parameters.iter().any(|pair| pair.name == TRUSTS_SHA256)
+    }
+
     /// What an approval would allow besides the signed parts, one sentence in each line.
     pub fn consequences(&self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -134,11 +140,14 @@ impl OpenRequest {
         if self.info.needs_second_person && marking.contains(&self.statement.action.as_str()) {
             lines.push("Each named principal gets the mark of a person. Approve only if you know that person, and that nobody else gets its certificates.".to_owned());
         }
-        if !self.is_for_token() {
+        if !self.has_name_uses() {
             return lines;
         }
         let requester = &self.statement.requester;
         lines.push(match self.statement.parameters.iter().any(|pair| pair.name == REPLACES) {
+            _ if !self.is_for_token() => format!(
+                "Whoever controls a subject in {TRUSTS_SHA256} gets all rights of this role. A final * stands for any rest."
+            ),
             false if self.is_for_person() => format!(
                 "The holder of the key {PERSON_KEY} becomes a marked person. Ask that person for the fingerprint yourself, and approve at the command line with --fingerprint."
             ),
@@ -154,7 +163,7 @@ impl OpenRequest {
                 None => "The grants and key policies that already have this name are not shown.",
                 Some([]) => "No grant and no key policy in this account has this name.",
                 Some(_) => {
-                    "These grants and key policies in this account already have this name, and add to its roles:"
+                    "These grants and key policies in this account already have this name, and add to its rights:"
                 }
             }
             .to_owned(),

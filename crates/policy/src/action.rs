@@ -216,6 +216,7 @@ pub fn can_lead_to_use(action: &str) -> bool {
             | "kms:UntagResource"
             | "kms:UpdateAlias"
             | "kms:UpdatePrimaryRegion"
+            | "conclave:AddTrust"
             | "conclave:CreateEnrolmentToken"
             | "conclave:CreatePrincipal"
             | "conclave:DeleteRole"

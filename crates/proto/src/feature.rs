@@ -97,6 +97,8 @@ define_features! {
     /// Only marked principals approve. An older node would count any administrator, and ignore the key
     /// to which a token is bound.
     MarkedPeople: 19, "the mark of a person";
+    /// An issuer's terms let accounts approve trusts. An older node would keep them for the next issuer of the name.
+    TrustTerms: 20, "a rule for the trusts of an issuer";
 }
 
 impl Feature {

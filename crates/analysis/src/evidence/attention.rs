@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::{
     COMPROMISED, EFFECT, KEYS_URL, REPLACES, REPLICA_REGION, ROLES, Step, TOKEN_APPROVERS,
-    TOKEN_CREATOR, TWO_PERSON_ENROLMENT, parameter,
+    TOKEN_CREATOR, TRUST_RULE, TWO_PERSON_ENROLMENT, parameter,
 };
+use conclave_kms::identity::TrustRule;
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
 
@@ -31,6 +32,7 @@ pub enum Concern {
     Suspension,
     OnePersonEnrolment,
     OnePersonCa,
+    OnePersonTrusts,
     FollowedIssuer,
     OwnRoles,
     TemporaryRole,
@@ -60,6 +62,9 @@ impl Concern {
             Self::OnePersonEnrolment => ("One person has enrolled a principal", title::CHANGES),
             Self::OnePersonCa => {
                 ("The issuing CA was enabled for enrolments by one person", title::CHANGES)
+            }
+            Self::OnePersonTrusts => {
+                ("An issuer's terms let one person add trusts", title::CHANGES)
             }
             Self::FollowedIssuer => {
                 ("An issuer may change its keys without the operators' approval", title::CHANGES)
@@ -113,6 +118,9 @@ impl Concern {
             }
             A::EnableIssuingCa if parameter(entry, TWO_PERSON_ENROLMENT) != Some("true") => {
                 Self::OnePersonCa
+            }
+            A::PutIssuer if parameter(entry, TRUST_RULE) == Some(TrustRule::OnePerson.name()) => {
+                Self::OnePersonTrusts
             }
             A::PutIssuer if parameter(entry, KEYS_URL).is_some() => Self::FollowedIssuer,
             A::SetPrincipalRoles if entry.resources.iter().any(is_about_caller) => Self::OwnRoles,

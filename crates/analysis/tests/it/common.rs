@@ -245,6 +245,7 @@ pub(crate) fn log_in(domain: &TestDomain, role: &str, pattern: &str) -> Caller {
             jwks,
             key_source: None,
             approvals: domain.approve(&change.to_action()),
+            trust_terms: None,
         },
     );
 

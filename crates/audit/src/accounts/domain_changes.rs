@@ -1,7 +1,7 @@
 //! The changes by the first account that bind every account, and what the others see of them.
 
 use crate::action::AuditAction;
-use crate::parameters::{KEYS_URL, MARKED, TWO_PERSON_ENROLMENT};
+use crate::parameters::{KEYS_URL, MARKED, TRUST_RULE, TWO_PERSON_ENROLMENT};
 
 /// Whether the entry of a successful `action` belongs into the log of every account.
 pub fn binds_all_accounts(action: &str) -> bool {
@@ -34,6 +34,7 @@ fn common_parameters(action: &str) -> Option<&'static [&'static str]> {
         A::PutIssuer | A::UpdateIssuerKeys => &[
             "Url",
             "Audience",
+            TRUST_RULE,
             "Kids",
             "Thumbprints",
             KEYS_URL,

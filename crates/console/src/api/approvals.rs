@@ -28,7 +28,7 @@ pub(super) struct RejectRequest {
 
 pub(super) async fn list(call: Call) -> CallResult {
     let mut requests = approvals::fetch(call.client(), "").await?;
-    for request in requests.iter_mut().filter(|it| it.is_for_token()) {
+    for request in requests.iter_mut().filter(|it| it.has_name_uses()) {
         request.name_uses = approvals::fetch_name_uses(call.client(), &request.info.id).await?;
     }
     Ok(requests.iter().map(to_json).collect())

@@ -18,6 +18,7 @@ use prost::Message;
 
 use super::audit_fields::AuditFields;
 use super::idempotency::WriteOutcome;
+use super::plan::DecideError;
 use super::response::Response;
 use super::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::Action;
@@ -53,6 +54,11 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
         Ok(false)
     }
 
+    /// What the request needs in place of k operators, if their terms leave it to the caller's account.
+    fn delegation(&self, _: &mut TxnBuilder<'_>) -> Result<Option<Delegation>, DecideError> {
+        Ok(None)
+    }
+
     /// Refuses a request that would fail even with its approvals, so that nobody is asked in vain.
     fn check_before_approval(&self, _: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         Ok(())
@@ -73,6 +79,13 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
     fn awaited_change(&self) -> Option<(&KeyRef, Option<&str>)> {
         None
     }
+}
+
+/// The approvals that stand in for k operators. The domain's approvers must always agree.
+pub(crate) struct Delegation {
+    pub(crate) needs_second_person: bool,
+    /// The state that the approvers review: the name of a parameter, and the text whose hash it gets.
+    pub(crate) documents: Vec<(String, String)>,
 }
 
 /// An operation without an idempotency record: a retry runs the operation again.

@@ -35,6 +35,27 @@ impl Policy {
         }
         found
     }
+
+    /// Likewise for the holders of the role `name`: the statements that list it, or test a caller's name.
+    pub fn statements_about_role(&self, account: &str, name: &str) -> Vec<(String, &Statement)> {
+        let is_role = |principal: &Principal| match principal {
+            Principal::Role { account: id, name: path } => {
+                id.as_str() == account && path.rsplit('/').next() == Some(name)
+            }
+            _ => false,
+        };
+        let tests_name = |condition: &Condition| {
+            is_callers_name(&condition.key) || condition.variables().any(is_callers_name)
+        };
+        let mut found = Vec::new();
+        for (index, statement) in self.statements.iter().enumerate() {
+            let mut principals = statement.principals.iter().flat_map(|it| &it.values);
+            if principals.any(is_role) || statement.conditions.iter().any(tests_name) {
+                found.push((statement.label(index), statement));
+            }
+        }
+        found
+    }
 }
 
 fn is_callers_name(key: &ConditionKey) -> bool {

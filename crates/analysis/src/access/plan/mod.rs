@@ -132,7 +132,8 @@ impl Plan {
         {
             self.obstacles.push(format!(
                 "role {name}: the role has trusts, so its policies need the approvals of k \
-                 operators. First change them with `conclave role attach-policy` or `detach-policy`."
+                 operators, or of those whom the issuers' terms name. First change them with \
+                 `conclave role attach-policy` or `detach-policy`."
             ));
         }
         let call = match old {

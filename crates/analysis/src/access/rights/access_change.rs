@@ -57,6 +57,8 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::SetPrincipalRoles
         | A::SetPrincipalTags
         | A::UpdateRole
+        // The terms of an issuer can leave it to the account.
+        | A::AddTrust
         | A::DeleteRole
         | A::CreateEnrolmentToken => AccessChange::Administers,
 
@@ -97,7 +99,6 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::DealOperatorShares
         | A::CreateBackup
         | A::PutIssuer
-        | A::AddTrust
         | A::AddLink
         | A::PutResidencyRules
         | A::EnableIssuingCa => AccessChange::NeedsShares,

@@ -51,7 +51,7 @@ pub(crate) enum RoleCommand {
     },
     /// Add a policy to a role, or replace the policy of the same name.
     ///
-    /// A role with trusts needs the approvals of k operators.
+    /// A role with trusts needs the approvals that its strictest issuer requires.
     AttachPolicy {
         /// The name of the role. You cannot change a role that you hold.
         role: String,
@@ -66,7 +66,7 @@ pub(crate) enum RoleCommand {
     },
     /// Remove a policy from a role.
     ///
-    /// A role with trusts needs the approvals of k operators.
+    /// A role with trusts needs the approvals that its strictest issuer requires.
     DetachPolicy {
         /// The name of the role.
         role: String,
@@ -75,7 +75,7 @@ pub(crate) enum RoleCommand {
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Let subjects of an issuer take a role. Needs the approvals of k operators.
+    /// Let subjects of an issuer take a role. Needs k operators, or whom the issuer's terms name.
     ///
     /// See docs/integrations/workload-identity.md.
     Trust(trust::TrustArgs),

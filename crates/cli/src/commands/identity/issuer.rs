@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use conclave_analysis::account::CallerAccount;
 use conclave_input::{Limit, read_text};
 use conclave_inspect::all_pages;
 use conclave_kms::identity::{
-    IdentityChange, IdentityRefusal, IssuerTerms, KEY_SET_BYTES_MAX, KeySet,
+    IdentityChange, IdentityRefusal, IssuerTerms, KEY_SET_BYTES_MAX, KeySet, TrustRule, TrustTerms,
 };
 use conclave_proto::Feature;
 use conclave_proto::v1::{
-    EndIssuerSessionsRequest, IssuerInfo, ListAccountsRequest, ListIssuersRequest,
+    self, EndIssuerSessionsRequest, IssuerInfo, ListAccountsRequest, ListIssuersRequest,
     PutIssuerRequest, RemoveIssuerRequest, UnfollowIssuerRequest,
 };
 use serde_json::{Value, json};
@@ -42,7 +43,7 @@ pub(crate) enum IssuerCommand {
         #[command(flatten)]
         keys: KeysArgs,
     },
-    /// Replace the keys of an issuer, or follow them. Needs the approvals of k operators.
+    /// Replace or follow the keys of an issuer, or change its terms. Needs the approvals of k operators.
     ///
     /// With --keys, credentials that came from a dropped key end at once. With --keys-url, they run
     /// to their expiry.
@@ -88,8 +89,34 @@ pub(crate) struct KeysArgs {
     jwks: Option<PathBuf>,
     #[command(flatten)]
     source: KeySourceArgs,
+    /// Who approves the issuer's trusts, and the policies of their roles. Choose two-person: two marked
+    /// people of the role's account. By default the rule stays, and a new issuer has share-holders.
+    #[arg(long, value_name = "RULE", value_parser = PossibleValuesParser::new(TrustRule::ALL.map(TrustRule::name)))]
+    trusts: Option<String>,
+    /// Limit that rule to the account with this id; repeat for several.
+    #[arg(long = "trust-account", value_name = "DIGITS", requires = "trusts")]
+    trust_accounts: Vec<String>,
+    /// Limit that rule to subjects that begin with this text, in which {account} stands for the name of
+    /// a further account.
+    #[arg(long, value_name = "TEXT", requires = "trusts")]
+    subject_prefix: Option<String>,
     #[command(flatten)]
     change: ChangeArgs,
+}
+
+impl KeysArgs {
+    async fn read_trust_terms(&self, app: &App) -> Result<Option<TrustTerms>, CliError> {
+        let Some(rule) = self.trusts.clone() else { return Ok(None) };
+        let subject_prefix = self.subject_prefix.clone().unwrap_or_default();
+        let terms = TrustTerms::parse(v1::TrustTerms {
+            rule,
+            accounts: self.trust_accounts.clone(),
+            subject_prefix,
+        });
+        let terms = terms.map_err(|refusal| CliError::Usage(refusal.to_string()))?;
+        require_feature(app, Feature::TrustTerms).await?;
+        Ok(Some(terms))
+    }
 }
 
 pub(crate) async fn run(app: &App, command: IssuerCommand) -> Result<(), CliError> {
@@ -188,10 +215,20 @@ async fn put(app: &App, issuer: IssuerInfo, args: &KeysArgs, verb: &str) -> Resu
     }
     let jwks = set.to_json();
     let change = IdentityChange::PutIssuer { issuer: terms_of(issuer.clone())?, keys: set.keys };
+    let terms = args.read_trust_terms(app).await?;
+    let trust_terms = terms.as_ref().map(TrustTerms::to_message);
+    let change = change.with_trust_terms(terms);
     let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
     let IssuerInfo { name, url, audience, .. } = issuer;
-    let request =
-        PutIssuerRequest { name: name.clone(), url, audience, jwks, approvals, key_source: None };
+    let request = PutIssuerRequest {
+        name: name.clone(),
+        url,
+        audience,
+        jwks,
+        approvals,
+        key_source: None,
+        trust_terms,
+    };
     let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
     let json = with_meta(json!({ "name": name, "warnings": set.skipped }), &reply);
     app.show(&json, |out| writeln!(out, "{verb} issuer {name}"))
@@ -202,11 +239,21 @@ async fn follow(app: &App, issuer: IssuerInfo, args: &KeysArgs) -> Result<(), Cl
     require_feature(app, Feature::FollowedIssuers).await?;
     let key_source = Some(source.to_message());
     let change = IdentityChange::FollowIssuer { issuer: terms_of(issuer.clone())?, source };
+    let terms = args.read_trust_terms(app).await?;
+    let trust_terms = terms.as_ref().map(TrustTerms::to_message);
+    let change = change.with_trust_terms(terms);
     let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
     let IssuerInfo { name, url, audience, .. } = issuer;
     let jwks = String::new();
-    let request =
-        PutIssuerRequest { name: name.clone(), url, audience, jwks, approvals, key_source };
+    let request = PutIssuerRequest {
+        name: name.clone(),
+        url,
+        audience,
+        jwks,
+        approvals,
+        key_source,
+        trust_terms,
+    };
     let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
     app.show(&with_meta(json!({ "name": name, "warnings": [] }), &reply), |out| {
         writeln!(out, "following the keys of issuer {name}")?;
@@ -217,12 +264,21 @@ async fn follow(app: &App, issuer: IssuerInfo, args: &KeysArgs) -> Result<(), Cl
 async fn list(app: &App) -> Result<(), CliError> {
     let issuers = fetch_all(app).await?;
     app.show(&json!({ "issuers": issuers.iter().map(to_json).collect::<Value>() }), |out| {
-        let notes: Vec<_> = issuers
+        let mut notes: Vec<_> = issuers
             .iter()
             .filter_map(|it| {
                 Some(key_source::describe(&it.name, it.following.as_ref()?, !it.keys.is_empty()))
             })
             .collect();
+        for issuer in &issuers {
+            match issuer.trust_terms.clone().map(TrustTerms::parse) {
+                Some(Ok(terms)) => notes.push(format!("{}: {terms}", issuer.name)),
+                Some(Err(_)) => {
+                    notes.push(format!("{}: see its terms with --output json", issuer.name))
+                }
+                None => {}
+            }
+        }
         let rows = issuers.into_iter().map(|issuer| {
             let ids: Vec<_> = issuer.keys.into_keys().collect();
             [issuer.name, issuer.url, issuer.audience, or_dash(&ids.join(", "))]
@@ -237,12 +293,17 @@ async fn fetch_all(app: &App) -> Result<Vec<IssuerInfo>, CliError> {
     Ok(app.wait("listing", client.list_issuers(ListIssuersRequest {})).await?.value.issuers)
 }
 
-fn to_json(IssuerInfo { name, url, audience, keys, following }: &IssuerInfo) -> Value {
+fn to_json(IssuerInfo { name, url, audience, keys, following, trust_terms }: &IssuerInfo) -> Value {
     let keys = keys.iter().map(|(kid, thumbprint)| json!({ "kid": kid, "thumbprint": thumbprint }));
     json!({
         "name": name,
         "url": url,
         "audience": audience,
+        "trust_terms": trust_terms.as_ref().map(|terms| json!({
+            "rule": terms.rule,
+            "accounts": terms.accounts,
+            "subject_prefix": terms.subject_prefix,
+        })),
         "keys": keys.collect::<Value>(),
         "following": following.as_ref().map(key_source::to_json),
     })

@@ -42,6 +42,8 @@ pub(crate) const ROLE_POLICY_PARAMETER: &str = "PolicySha256.";
 pub(crate) const APPROVALS_MAX: usize = 16;
 /// The statement must fit into a record and into an audit entry, beside all signatures.
 const STATEMENT_BYTES_MAX: usize = 8 << 10;
+/// The largest policies, and the trusts that get them.
+const DOCUMENTS_BYTES_MAX: usize = 36 << 10;
 
 const LACKS_MARK: &str = "because the request needs two people, and only the certificate of a marked \
     principal counts as the first. Leave it to such a person, or see `conclave principal mark --help`";
@@ -52,12 +54,17 @@ pub(super) struct Demand<'a> {
     /// The policies in the request.
     pub(super) documents: Vec<String>,
     pub(super) needs_second_person: bool,
+    /// The approvers who must agree, whatever the policies say.
+    pub(super) approvals_min: u32,
+    /// Stored documents on which the approval depends, each with the name of its parameter.
+    pub(super) state: Vec<(String, String)>,
 }
 
 /// The checks of a request, evaluated with its approvals.
 pub(super) struct Approved {
     pub(super) evaluations: Vec<Evaluation>,
-    pub(super) lacks_second_person: bool,
+    /// Whether the share holders' terms require further people.
+    pub(super) lacks_people: bool,
     /// The advice for the denial's message, if further approvals would allow the request.
     pub(super) hint: Option<String>,
 }
@@ -70,12 +77,25 @@ pub(super) fn evaluate(
     request: &Request,
     demand: Demand<'_>,
 ) -> Result<Approved, Abort> {
-    let Demand { checks, mut documents, needs_second_person } = demand;
+    let Demand { checks, mut documents, needs_second_person, approvals_min, state } = demand;
     let Some(digest) = &request.digest else {
         let evaluations = evaluate_all(txn, subject, checks, 0)?;
-        return Ok(Approved { evaluations, lacks_second_person: needs_second_person, hint: None });
+        return Ok(Approved {
+            evaluations,
+            lacks_people: needs_second_person || approvals_min > 0,
+            hint: None,
+        });
     };
     let mut hashes = read_given_roles(txn, &mut documents)?;
+    for (name, text) in state {
+        let hash = hash_parameter(name, text.as_bytes());
+        if !txn.entry.parameters.contains(&hash) {
+            hashes.push(hash);
+        }
+        if !documents.contains(&text) {
+            documents.push(text);
+        }
+    }
     hashes.extend(
         request.operation().payload().map(|it| hash_parameter("PayloadSha256".to_owned(), it)),
     );
@@ -96,10 +116,11 @@ pub(super) fn evaluate(
     tally.lacks_first_person |= requires_marks && txn.caller.access_key_id.is_some();
     let count = tally.for_policies();
     let evaluations = evaluate_all(txn, subject, checks, count)?;
-    let is_allowed = evaluations.iter().all(Evaluation::is_allowed);
+    let is_allowed = count >= approvals_min && evaluations.iter().all(Evaluation::is_allowed);
     let lacks_second_person =
         needs_second_person && (tally.lacks_first_person || !tally.has_second_person);
-    let mut approved = Approved { evaluations, lacks_second_person, hint: None };
+    let lacks_people = lacks_second_person || count < approvals_min;
+    let mut approved = Approved { evaluations, lacks_people, hint: None };
     if is_allowed && !lacks_second_person {
         txn.delete(id);
         txn.entry.approval = Some(approval);
@@ -108,12 +129,15 @@ pub(super) fn evaluate(
     }
     let needed = match is_allowed {
         true => Some(count),
-        false => needed_approvals(txn, subject, checks, count + 1)?,
+        false => needed_approvals(txn, subject, checks, approvals_min.max(count + 1))?,
     };
     let Some(needed) = needed else {
         if subject.is_session && is_allowed_with(txn, subject, checks, APPROVERS_MAX as u32)? {
             let hint = "under a policy that counts approvals, which only a principal can get";
             approved.hint = Some(hint.to_owned());
+        } else if count < approvals_min && approved.evaluations.iter().all(Evaluation::is_allowed) {
+            approved.hint =
+                Some(format!("because it needs {approvals_min} approvers besides the caller"));
         }
         return Ok(approved);
     };
@@ -299,6 +323,13 @@ fn open_request(
 ) -> Result<Result<(), &'static str>, DecideError> {
     if record.approval.statement.len() > STATEMENT_BYTES_MAX {
         return Ok(Err("The parameters are too long for an approval; shorten them"));
+    }
+    if txn.is_delegated
+        && record.documents.iter().map(String::len).sum::<usize>() > DOCUMENTS_BYTES_MAX
+    {
+        return Ok(Err(
+            "The role's policies and trusts are too long for an approval; split the role",
+        ));
     }
     let mut others = 0;
     for other in txn.reads.approvals_of(&txn.caller.principal, APPROVALS_MAX) {

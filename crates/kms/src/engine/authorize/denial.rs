@@ -55,13 +55,14 @@ pub(crate) fn deny_outside_first_account(
     })
 }
 
-/// Denies a request that the policies allow, but the issuing CA's two-person rule does not.
-pub(super) fn lacks_second_person(
+/// Denies a request that the policies allow, but the share holders' terms do not.
+pub(super) fn lacks_people(
     txn: &mut TxnBuilder<'_>,
     check: &Check,
     approval_hint: Option<String>,
 ) -> Refusal {
-    txn.entry.decided_by = vec!["issuing-ca:two-person".to_owned()];
+    let terms = if txn.is_delegated { "issuer:terms" } else { "issuing-ca:two-person" };
+    txn.entry.decided_by = vec![terms.to_owned()];
     Refusal::Denied {
         principal: txn.caller.principal.clone(),
         action: check.action.clone(),

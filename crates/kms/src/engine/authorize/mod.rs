@@ -71,7 +71,7 @@ pub(crate) fn authorize(
     }
     let checks = Check::resolve_all(txn, &subject, request.action(), targets.required)?;
     txn.entry.checks = checks.iter().map(Check::to_audit).collect();
-    let Approved { evaluations, lacks_second_person, mut hint } =
+    let Approved { evaluations, lacks_people, mut hint } =
         evaluate_with_approvals(txn, &subject, request, &checks, targets.documents)?;
     let mut refusal = None;
     for (position, (check, mut evaluation)) in checks.iter().zip(evaluations).enumerate() {
@@ -89,8 +89,8 @@ pub(crate) fn authorize(
             }
         }
     }
-    if lacks_second_person && refusal.is_none() {
-        refusal = Some(denial::lacks_second_person(txn, &checks[0], hint));
+    if lacks_people && refusal.is_none() {
+        refusal = Some(denial::lacks_people(txn, &checks[0], hint));
     }
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
     let shared = checks.iter().filter(|check| check.other_account.is_some());
@@ -111,14 +111,22 @@ fn evaluate_with_approvals(
     let earlier = request.operation().approvals_of_first_attempt(txn)?;
     let evaluations = evaluate_all(txn, subject, checks, earlier.unwrap_or(0))?;
     let needs_second_person = earlier.is_none() && needs_second_person(txn, subject, request)?;
+    let mut demand =
+        Demand { checks, documents, needs_second_person, approvals_min: 0, state: Vec::new() };
+    if let Some(delegation) = request.operation().delegation(txn)? {
+        txn.is_delegated = true;
+        demand.needs_second_person |= delegation.needs_second_person;
+        demand.approvals_min = subject.settings.info().approval_threshold;
+        demand.state = delegation.documents;
+    }
     let approvals_matter = match evaluations.iter().all(Evaluation::is_allowed) {
-        true => needs_second_person,
+        true => demand.needs_second_person || demand.approvals_min > 0,
         false => earlier.is_none() && evaluations.iter().any(Evaluation::reads_approvals),
     };
     if !approvals_matter {
-        return Ok(Approved { evaluations, lacks_second_person: false, hint: None });
+        return Ok(Approved { evaluations, lacks_people: false, hint: None });
     }
-    approvals::evaluate(txn, subject, request, Demand { checks, documents, needs_second_person })
+    approvals::evaluate(txn, subject, request, demand)
 }
 
 /// An operator whom k operators have appointed changes the settings alone, but enrols nobody alone.

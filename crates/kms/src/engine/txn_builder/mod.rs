@@ -74,6 +74,8 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) certificate_use: Option<(RecordId, Box<record::CertificateEntry>)>,
     /// The approvers whose approvals the request has used.
     pub(crate) approvers: Vec<record::Consent>,
+    /// Whether the authorization has accepted the request under a `Delegation`.
+    pub(crate) is_delegated: bool,
     is_principal_unknown: bool,
     idempotency_key: OnceCell<[u8; 32]>,
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
@@ -108,6 +110,7 @@ impl<'a> TxnBuilder<'a> {
             shared_keys: Vec::new(),
             certificate_use: None,
             approvers: Vec::new(),
+            is_delegated: false,
             is_principal_unknown: false,
             idempotency_key: OnceCell::new(),
             resources: Vec::new(),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::key_set::Jwk;
 use super::key_source::following_info;
 use super::text::{check_issuer_name, check_plain, require};
+use super::trust_terms::TrustTerms;
 use crate::model::records::RecordError;
 use crate::model::refusal::identity::IdentityRefusal;
 
@@ -58,6 +59,7 @@ pub struct Issuer {
     pub(crate) session_key: Key,
     pub(crate) theft_ms: u64,
     pub(crate) following: Option<record::Following>,
+    pub(crate) trust_terms: TrustTerms,
 }
 
 #[derive(Debug, Clone)]
@@ -81,8 +83,18 @@ impl Issuer {
             keys.push(IssuerKey { id, jwk: serde_json::from_str(&jwk).map_err(|_| damaged())? });
         }
         let following = stored.following;
+        let trust_terms = stored.delegation.map(TrustTerms::from_stored).unwrap_or_default();
         let terms = IssuerTerms { name, url, audience };
-        Ok(Self { terms, keys, registration, changed_ms, session_key, theft_ms, following })
+        Ok(Self {
+            terms,
+            keys,
+            registration,
+            changed_ms,
+            session_key,
+            theft_ms,
+            following,
+            trust_terms,
+        })
     }
 
     pub(crate) fn encode(&self) -> Secret {
@@ -101,6 +113,7 @@ impl Issuer {
             session_key: self.session_key.expose().to_vec(),
             theft_ms: self.theft_ms,
             following: self.following.clone(),
+            delegation: self.trust_terms.to_stored(),
         };
         Secret::from_vec(stored.encode_to_vec())
     }
@@ -109,7 +122,14 @@ impl Issuer {
     pub(crate) fn duplicate(&self) -> Self {
         let session_key = self.session_key.duplicate();
         let following = self.following.clone();
-        Self { terms: self.terms.clone(), keys: self.keys.clone(), session_key, following, ..*self }
+        Self {
+            terms: self.terms.clone(),
+            keys: self.keys.clone(),
+            session_key,
+            following,
+            trust_terms: self.trust_terms.clone(),
+            ..*self
+        }
     }
 
     pub(crate) fn is_registered(&self) -> bool {
@@ -127,10 +147,11 @@ impl Issuer {
             && trust.registration == self.registration
     }
 
+    /// Without the terms for trusts, which depend on the reader.
     pub(crate) fn info(&self) -> v1::IssuerInfo {
         let IssuerTerms { name, url, audience } = self.terms.clone();
         let keys = self.keys.iter().map(|key| (key.jwk.kid.clone(), key.jwk.thumbprint()));
         let following = self.following.as_ref().map(following_info);
-        v1::IssuerInfo { name, url, audience, keys: keys.collect(), following }
+        v1::IssuerInfo { name, url, audience, keys: keys.collect(), following, trust_terms: None }
     }
 }

@@ -14,4 +14,5 @@ pub(crate) mod session;
 pub(crate) mod text;
 pub(crate) mod token;
 pub(crate) mod trust;
+pub(crate) mod trust_terms;
 pub(crate) mod widening;

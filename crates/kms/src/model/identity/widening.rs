@@ -13,6 +13,7 @@ use super::claim::ClaimName;
 use super::issuer::IssuerTerms;
 use super::key_set::Jwk;
 use super::key_source::KeySource;
+use super::trust_terms::TrustTerms;
 
 const DIGEST_LABEL: &[u8] = b"conclave/identity-change/v1\0";
 
@@ -51,6 +52,11 @@ pub enum IdentityChange {
         account: String,
         change: Box<IdentityChange>,
     },
+    /// An issuer that also gets these terms.
+    WithTrustTerms {
+        trust_terms: TrustTerms,
+        change: Box<IdentityChange>,
+    },
 }
 
 impl IdentityChange {
@@ -77,6 +83,15 @@ impl IdentityChange {
         Self::InAccount { account: account.to_string(), change: Box::new(self) }
     }
 
+    /// The same change of an issuer, together with new terms for its trusts, if any.
+    #[must_use]
+    pub fn with_trust_terms(self, trust_terms: Option<TrustTerms>) -> Self {
+        match trust_terms {
+            Some(trust_terms) => Self::WithTrustTerms { trust_terms, change: Box::new(self) },
+            None => self,
+        }
+    }
+
     /// The action that operators sign.
     pub fn to_action(&self) -> Action {
         let json = serde_json::to_vec(self).expect("numbers and texts always are JSON");
@@ -92,7 +107,7 @@ impl IdentityChange {
             Self::FollowIssuer { .. } => "following the keys of an issuer under these terms",
             Self::AddTrust { .. } => "this trust, with the present policies of the role,",
             Self::UpdateRole { .. } => "a change of the policies of a role with trusts",
-            Self::InAccount { change, .. } => change.noun(),
+            Self::InAccount { change, .. } | Self::WithTrustTerms { change, .. } => change.noun(),
         }
     }
 }
@@ -115,6 +130,9 @@ impl fmt::Display for IdentityChange {
                 return keys.iter().try_for_each(line);
             }
             Self::FollowIssuer { source, .. } => return write!(f, "{source}"),
+            Self::WithTrustTerms { trust_terms, change } => {
+                return writeln!(f, "{change}{trust_terms}");
+            }
             Self::InAccount { account, change } => {
                 return write!(f, "In the account {account:?}:\n{change}");
             }

@@ -1,12 +1,12 @@
 //! ListApprovals, Approve and DeleteApproval. `engine/authorize/approvals.rs` opens and uses the
 //! approval requests.
 
-use conclave_audit::parameters::PERSON_KEY;
+use conclave_audit::parameters::{PERSON_KEY, TRUSTS_SHA256};
 use conclave_proto::audit::ApprovalSignature;
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 
-use super::name_uses::{self, Position};
+use super::name_uses::{self, Position, Receiver};
 use crate::engine::authorize::consent::{Tally, own_consent};
 use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
 use crate::engine::reads::RecordPage;
@@ -81,7 +81,7 @@ impl ReadOperation for ListApprovals {
                 continue;
             }
             if let Some(position) = self.name_uses.filter(|_| !is_own)
-                && let Some(name) = name_of_token(&open)
+                && let Some(name) = receiver_of(&open)
                 && is_of_own_account(txn, &open)?
             {
                 let (uses, next_marker) = name_uses::read_page(txn, name, position)?;
@@ -107,7 +107,7 @@ fn describe(
     is_own: bool,
 ) -> v1::ApprovalRequestInfo {
     // The approvers need the policies of a requested role, but the requester may not read roles.
-    if is_own && open.statement.action == Action::RequestRole.name() {
+    if is_own && (open.statement.action == Action::RequestRole.name() || is_for_trusts(&open)) {
         open.documents.clear();
         open.statement.parameters.retain(|pair| !pair.name.starts_with(ROLE_POLICY_PARAMETER));
         open.approval.statement = open.statement.encode_to_vec();
@@ -127,10 +127,17 @@ fn describe(
     }
 }
 
-/// The name of the new principal, if the request is for an enrolment token.
-fn name_of_token(open: &ApprovalRecord) -> Option<&str> {
-    let is_token = open.statement.action == Action::CreateEnrolmentToken.name();
-    open.statement.resources.first().filter(|_| is_token)?.rsplit('/').next()
+/// The principal of an enrolment token, or the role whose rights go to trusted subjects.
+fn receiver_of(open: &ApprovalRecord) -> Option<Receiver<'_>> {
+    let name = open.statement.resources.first()?.rsplit('/').next()?;
+    if open.statement.action == Action::CreateEnrolmentToken.name() {
+        return Some(Receiver::Principal(name));
+    }
+    is_for_trusts(open).then_some(Receiver::Role(name))
+}
+
+fn is_for_trusts(open: &ApprovalRecord) -> bool {
+    open.statement.parameters.iter().any(|pair| pair.name == TRUSTS_SHA256)
 }
 
 /// Whether the caller is an approver, or can be the second person of the request.

@@ -1,10 +1,11 @@
 //! The grants and key policies that give a name a meaning before a principal has it. The approver of
-//! an enrolment token sees them, because the token brings these rights besides its roles.
+//! an enrolment token sees them, because the token brings these rights besides its roles. The same
+//! holds for the role of a trust.
 //!
 //! No index leads from a name to these records, so the pages go through all key policies of the
 //! account, and then through all its grants. The key of another account brings no right without a role.
 
-use conclave_policy::{Statement, StatementEffect};
+use conclave_policy::{Statement, StatementEffect, without_role_path};
 use conclave_store::{Kind, RecordId};
 
 use crate::operations::prelude::*;
@@ -15,6 +16,13 @@ const POLICIES_PER_PAGE: usize = 100;
 const GRANTS_PER_PAGE: usize = 1_000;
 /// Begins the markers of the second part.
 const GRANTS_MARKER: &str = "grants:";
+
+/// The name whose rights somebody is about to get.
+#[derive(Clone, Copy)]
+pub(super) enum Receiver<'a> {
+    Principal(&'a str),
+    Role(&'a str),
+}
 
 /// The place where a page begins: after this record, or at the first record of its kind.
 #[derive(Debug, Clone, Copy)]
@@ -32,10 +40,10 @@ impl Position {
     }
 }
 
-/// A page of the uses of the principal's name `name`, and the marker of the next page.
+/// A page of the uses of a name, and the marker of the next page.
 pub(super) fn read_page(
     txn: &TxnBuilder<'_>,
-    name: &str,
+    receiver: Receiver<'_>,
     position: Position,
 ) -> Result<(Vec<v1::NameUse>, Option<String>), DecideError> {
     let mut uses = Vec::new();
@@ -45,8 +53,15 @@ pub(super) fn read_page(
             let page = txn.reads.unguarded_page_of_key_policies(after.as_ref(), POLICIES_PER_PAGE);
             for record in &page.records {
                 let stored = txn.reads.unguarded_key_policy(*record)?;
-                for (label, statement) in stored.policy.statements_about(&txn.domain.account, name)
-                {
+                let statements = match receiver {
+                    Receiver::Principal(name) => {
+                        stored.policy.statements_about(&txn.domain.account, name)
+                    }
+                    Receiver::Role(name) => {
+                        stored.policy.statements_about_role(&txn.domain.account, name)
+                    }
+                };
+                for (label, statement) in statements {
                     uses.push(v1::NameUse {
                         key_arn: txn.domain.key_arn(KeyId::new(*record.id())),
                         place: format!("key policy, statement {label}"),
@@ -60,12 +75,15 @@ pub(super) fn read_page(
             None
         }
     };
-    let arn = txn.domain.principal_arn(name);
+    let arn = match receiver {
+        Receiver::Principal(name) => txn.domain.principal_arn(name),
+        Receiver::Role(name) => txn.domain.role_arn(name),
+    };
     let (page, has_more) =
         txn.reads.unguarded_page_in_account(Kind::Grant, after.as_ref(), GRANTS_PER_PAGE)?;
     for record in &page {
         let Some(grant) = txn.reads.unguarded_grant(*record)? else { continue };
-        let detail = if grant.grantee == arn {
+        let detail = if without_role_path(&grant.grantee) == *arn {
             grant.operations.names().join(", ")
         } else if grant.retiring.as_ref() == Some(&arn) {
             Action::RetireGrant.name().to_owned()

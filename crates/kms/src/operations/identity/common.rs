@@ -20,13 +20,18 @@ pub(crate) fn limit_approvals(
     Ok(approvals)
 }
 
-/// Checks that k operators have approved `change` after `changed_ms`, and advances that time.
+/// Checks that k operators have approved `change` after `changed_ms`, and advances that time. Under
+/// a delegation, the authorization has checked the approvals that stand in for theirs.
 pub(super) fn use_approvals(
     txn: &mut TxnBuilder<'_>,
     changed_ms: &mut u64,
     change: &IdentityChange,
     approvals: &[SignedApproval],
 ) -> Result<(), Abort> {
+    if txn.is_delegated {
+        *changed_ms = txn.now_ms.max(*changed_ms);
+        return Ok(());
+    }
     use_operator_approvals(txn, changed_ms, (&change.to_action(), approvals), |error| match error {
         ApprovalError::Outdated { operator } => {
             IdentityRefusal::OutdatedApproval { operator }.into()

@@ -1,5 +1,6 @@
 //! PutIssuer, RemoveIssuer and ListIssuers.
 
+use conclave_audit::parameters::TRUST_RULE;
 use conclave_crypto::Key;
 use conclave_proto::seal::SignedApproval;
 
@@ -12,6 +13,7 @@ use crate::model::identity::issuer::{Issuer, IssuerKey, IssuerTerms};
 use crate::model::identity::key_set::{Jwk, KeySet};
 use crate::model::identity::key_source::KeySource;
 use crate::model::identity::text::check_issuer_name;
+use crate::model::identity::trust_terms::{TrustRule, TrustTerms};
 use crate::model::identity::widening::IdentityChange;
 use crate::model::refusal::identity::IdentityRefusal;
 use crate::operations::prelude::*;
@@ -22,6 +24,8 @@ pub(crate) struct PutIssuer {
     /// Empty with a source.
     keys: Vec<Jwk>,
     source: Option<KeySource>,
+    /// `None` keeps the present terms.
+    trust_terms: Option<TrustTerms>,
     approvals: Vec<SignedApproval>,
 }
 
@@ -29,18 +33,19 @@ impl PutIssuer {
     pub(crate) fn parse(request: v1::PutIssuerRequest) -> Result<Self, Refusal> {
         let terms = IssuerTerms::parse(request.name, request.url, request.audience)?;
         let approvals = limit_approvals(request.approvals)?;
+        let trust_terms = request.trust_terms.map(TrustTerms::parse).transpose()?;
         if let Some(source) = &request.key_source {
             if !request.jwks.is_empty() {
                 return Err(IdentityRefusal::KeysAndSource.into());
             }
             let source = Some(KeySource::parse(source)?);
-            return Ok(Self { terms, keys: Vec::new(), source, approvals });
+            return Ok(Self { terms, keys: Vec::new(), source, trust_terms, approvals });
         }
         let KeySet { keys, skipped } = KeySet::parse(&request.jwks)?;
         if let Some(problem) = skipped.first() {
             return Err(IdentityRefusal::KeySet(format!("{problem}; leave the key out")).into());
         }
-        Ok(Self { terms, keys, source: None, approvals })
+        Ok(Self { terms, keys, source: None, trust_terms, approvals })
     }
 
     /// The present registration, or a new registration without keys.
@@ -61,6 +66,7 @@ impl PutIssuer {
             session_key: Key::generate(txn.entropy),
             theft_ms: txn.reads.theft_ms()?,
             following: None,
+            trust_terms: TrustTerms::default(),
         })
     }
 
@@ -99,6 +105,11 @@ impl Operation for PutIssuer {
         describe_issuer(audit, &self.terms.name);
         audit.put("Url", &self.terms.url);
         audit.put("Audience", &self.terms.audience);
+        if let Some(terms) = self.trust_terms.as_ref().map(TrustTerms::to_message) {
+            audit.put(TRUST_RULE, &terms.rule);
+            audit.put_non_empty("TrustAccounts", &terms.accounts.join(","));
+            audit.put_non_empty("SubjectPrefix", &terms.subject_prefix);
+        }
         match &self.source {
             Some(source) => describe_source(audit, source),
             None => audit.put("Thumbprints", &self.thumbprints().join(",")),
@@ -111,10 +122,18 @@ impl WriteOperation for PutIssuer {
         txn.require(Feature::WorkloadIdentity)?;
         let mut issuer = self.registration(txn)?;
         self.refuse_twin(txn)?;
+        if let Some(terms) = &self.trust_terms {
+            txn.require(Feature::TrustTerms)?;
+            if terms.rule == TrustRule::TwoPerson && !txn.reads.requires_marks()? {
+                return Err(MarkRefusal::NotInTerms.into());
+            }
+            issuer.trust_terms = terms.clone();
+        }
         if let Some(source) = &self.source {
             txn.require(Feature::FollowedIssuers)?;
             let change =
                 IdentityChange::FollowIssuer { issuer: self.terms.clone(), source: source.clone() };
+            let change = change.with_trust_terms(self.trust_terms.clone());
             use_approvals(txn, &mut issuer.changed_ms, &change, &self.approvals)?;
             start_following(txn, &mut issuer, source);
             put_issuer(txn, &issuer);
@@ -122,6 +141,7 @@ impl WriteOperation for PutIssuer {
         }
         let change =
             IdentityChange::PutIssuer { issuer: self.terms.clone(), keys: self.keys.clone() };
+        let change = change.with_trust_terms(self.trust_terms.clone());
         use_approvals(txn, &mut issuer.changed_ms, &change, &self.approvals)?;
         issuer.following = None;
         let old_keys = std::mem::take(&mut issuer.keys);
@@ -197,7 +217,16 @@ impl Operation for ListIssuers {
 
 impl ReadOperation for ListIssuers {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let issuers = txn.reads.unguarded_issuers()?.iter().map(|issuer| issuer.info()).collect();
+        let accounts = txn.reads.unguarded_accounts()?;
+        let mut issuers = Vec::new();
+        for issuer in txn.reads.unguarded_issuers()? {
+            let terms = match accounts.name_of(txn.account()) {
+                None => issuer.trust_terms.clone(),
+                name => issuer.trust_terms.for_account(&txn.domain.account, name),
+            };
+            let trust_terms = (terms.rule != TrustRule::ShareHolders).then(|| terms.to_message());
+            issuers.push(v1::IssuerInfo { trust_terms, ..issuer.info() });
+        }
         Ok(Response::ListIssuers(v1::ListIssuersResponse { issuers }))
     }
 }

@@ -1,8 +1,9 @@
 //! The operations of workload identity. A change that gives subjects more rights needs k operators,
-//! and a single operator can take rights away.
+//! or the people whom their terms name. A single operator can take rights away.
 
 mod assume_role;
 mod common;
+mod delegation;
 mod following;
 mod issuers;
 mod key_fetch;
@@ -11,6 +12,7 @@ mod trusts;
 
 pub use assume_role::{AssumeRole, RoleQuota, SessionTerms};
 pub(super) use common::limit_approvals;
+pub(super) use delegation::delegate_policies;
 pub(super) use following::{EndIssuerSessions, UnfollowIssuer};
 pub(super) use issuers::{ListIssuers, PutIssuer, RemoveIssuer};
 pub use key_fetch::{FetchVerdict, FetchedKeys, KeyFetch};

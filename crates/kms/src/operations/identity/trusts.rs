@@ -1,9 +1,15 @@
 //! AddTrust and RemoveTrust, and the part of trusts in the operations on roles.
 
+use std::sync::Arc;
+
 use conclave_proto::record;
 use conclave_proto::seal::SignedApproval;
 
 use super::common::{describe_issuer, find_issuer, limit_approvals, random_id, use_approvals};
+use super::delegation::delegate_trusts;
+use crate::engine::request::Delegation;
+use crate::model::access::Role;
+use crate::model::identity::issuer::Issuer;
 use crate::model::identity::trust::{TRUSTS_MAX, check_texts, check_trust, trust_info};
 use crate::model::identity::widening::IdentityChange;
 use crate::model::principal::check_name;
@@ -24,6 +30,30 @@ impl AddTrust {
         check_trust(&trust)?;
         Ok(Self { role: request.role, trust, approvals: limit_approvals(request.approvals)? })
     }
+
+    fn check(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+    ) -> Result<(Arc<Issuer>, Arc<Role>, record::RoleTrusts), Abort> {
+        let issuer = find_issuer(txn, &self.trust.issuer)?;
+        if self.trust.has_claim_paths {
+            txn.require(Feature::NestedClaims)?;
+        }
+        let role = txn.reads.role(&self.role)?;
+        let role = role.ok_or_else(|| Refusal::UnknownRole { name: self.role.clone() })?;
+        let stored = txn.reads.live_trusts(&self.role)?;
+        if stored
+            .trusts
+            .iter()
+            .any(|old| has_subject(old, &self.trust) && has_claims(old, &self.trust))
+        {
+            return Err(IdentityRefusal::TrustExists { role: self.role.clone() }.into());
+        }
+        if stored.trusts.len() >= TRUSTS_MAX {
+            return Err(IdentityRefusal::TrustLimit { max: TRUSTS_MAX }.into());
+        }
+        Ok((issuer, role, stored))
+    }
 }
 
 impl Operation for AddTrust {
@@ -38,27 +68,23 @@ impl Operation for AddTrust {
             audit.put("HasClaimPaths", "true");
         }
     }
+
+    fn delegation(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<Delegation>, DecideError> {
+        if !self.approvals.is_empty() || !txn.reads.has(Feature::TrustTerms)? {
+            return Ok(None);
+        }
+        let Some(role) = txn.reads.role(&self.role)? else { return Ok(None) };
+        delegate_trusts(txn, role.info(), std::slice::from_ref(&self.trust))
+    }
+
+    fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        self.check(txn).map(drop)
+    }
 }
 
 impl WriteOperation for AddTrust {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        let issuer = find_issuer(txn, &self.trust.issuer)?;
-        if self.trust.has_claim_paths {
-            txn.require(Feature::NestedClaims)?;
-        }
-        let role = txn.reads.role(&self.role)?;
-        let role = role.ok_or_else(|| Refusal::UnknownRole { name: self.role.clone() })?;
-        let mut stored = txn.reads.live_trusts(&self.role)?;
-        if stored
-            .trusts
-            .iter()
-            .any(|old| has_subject(old, &self.trust) && has_claims(old, &self.trust))
-        {
-            return Err(IdentityRefusal::TrustExists { role: self.role.clone() }.into());
-        }
-        if stored.trusts.len() >= TRUSTS_MAX {
-            return Err(IdentityRefusal::TrustLimit { max: TRUSTS_MAX }.into());
-        }
+        let (issuer, role, mut stored) = self.check(txn)?;
         // An approval for an earlier issuer of this name does not count.
         stored.changed_ms = stored.changed_ms.max(issuer.changed_ms);
         let change = IdentityChange::add_trust(issuer.terms.clone(), &self.trust, role.info());
@@ -136,7 +162,7 @@ impl WriteOperation for RemoveTrust {
     }
 }
 
-/// Demands k approvals for the new policies of a role with trusts. Otherwise an operator who controls
+/// Demands approvals for the new policies of a role with trusts. Otherwise an operator who controls
 /// a harmless subject could give that subject every right. Even a detached policy may be a Deny.
 pub(crate) fn approve_policies(
     txn: &mut TxnBuilder<'_>,

@@ -6,6 +6,7 @@ mod life;
 mod people;
 mod sessions;
 mod suspension;
+mod trust_terms;
 
 use conclave_kms::access::{BuiltInRole, Settings, built_in_role};
 use conclave_kms::identity::IdentityChange;

@@ -36,7 +36,7 @@ fn one_person_gets_no_second_voice_from_a_service_or_a_subject() {
     }
     // Each kind of request has come as far as waiting for its second person.
     let opened = &searches[0].opened;
-    assert!(!seeds.expects_coverage() || opened.len() == 6, "{opened:?}");
+    assert!(!seeds.expects_coverage() || opened.len() == 7, "{opened:?}");
 }
 
 #[test]
@@ -88,6 +88,9 @@ impl Search {
             if has_marks { &["aud", "olga", "team.ben", "team.olga"] } else { &[] };
         let terms = service.terms_with_people(people);
         service.must("olga", terms);
+        if has_marks {
+            service.set_trust_terms("two-person", &[], "").reply.unwrap();
+        }
         service.must(person.certificate.name(), new_principal(of_root.certificate.name(), &[]));
         let role = if prefix.is_empty() {
             "operator".to_owned()
@@ -129,7 +132,7 @@ impl Search {
         let position = self.below(3);
         let own = self.signers[position].certificate.name().to_owned();
         let new = format!("{}new", self.prefix);
-        let choice = self.below(15);
+        let choice = self.below(16);
         let request = match choice {
             0..=2 => set_roles(&own, &["operator", "key-administrator"]).try_into(),
             3 => set_mark(&own, false).try_into(),
@@ -156,6 +159,12 @@ impl Search {
             .try_into(),
             12 => new_account("shop", "").try_into(),
             13 => add_operator("team", "team.cy").try_into(),
+            14 => v1::AddTrustRequest {
+                role: "key-user".to_owned(),
+                trust: Some(trust(SUBJECT)),
+                approvals: Vec::new(),
+            }
+            .try_into(),
             _ => v1::RequestRoleRequest {
                 role: "key-importer".to_owned(),
                 duration_seconds: 60,

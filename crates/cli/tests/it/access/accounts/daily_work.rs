@@ -23,6 +23,11 @@ fn a_team_enrols_a_person_is_suspended_and_finds_it_all_in_its_events() {
     let enable = "certificate ca enable --in issuing-ca.pem --client-lifetime 1d --enrolment two-person \
         --person dev --person amy --person quince.ada --person quince.ben";
     json(cluster.command(enable, &[1, 2, 3]).current_dir(cluster.dir.path())).unwrap();
+    let key = json!({ "kty": "OKP", "crv": "Ed25519", "kid": "a", "x": "A".repeat(43) });
+    admin.save("keys.json", &json!({ "keys": [key] }).to_string());
+    let register = "issuer add prod --url https://issuer.test --audience kms --keys keys.json \
+        --trusts two-person --subject-prefix ns:{account}:";
+    json(cluster.command(register, &[1, 2, 3]).current_dir(cluster.dir.path())).unwrap();
 
     let cy = Person { cluster: &cluster, files: "cy/client".into() };
     let prepared = cy.succeed("certificate enrol --new-key --dir cy");
@@ -32,6 +37,8 @@ fn a_team_enrols_a_person_is_suspended_and_finds_it_all_in_its_events() {
     ada.fail("certificate enrol --in quince.cy.token --dir thief", "bound to another key");
     cy.succeed("certificate enrol --in quince.cy.token --dir cy");
     assert_eq!(cy.succeed("whoami")["marked"], true);
+    cy.succeed_with(&ada, "role trust key-user --issuer prod --subject ns:quince:web", "");
+    assert_eq!(admin.succeed("issuer remove prod")["affected_accounts"], json!([OWNER]));
 
     admin.succeed("access set --access-key-days 90");
     assert_ne!(app.succeed("access-key create")["expires_ms"], 0);

@@ -6,10 +6,13 @@ use conclave_proto::record;
 use conclave_proto::seal::SignedApproval;
 use conclave_store::{Kind, RecordId};
 
+use crate::engine::request::Delegation;
 use crate::model::access::{BuiltInRole, Role, built_in_role};
 use crate::model::principal::check_name;
 use crate::model::refusal::bounds::check_len;
-use crate::operations::identity::{add_trusts_to, approve_policies, limit_approvals};
+use crate::operations::identity::{
+    add_trusts_to, approve_policies, delegate_policies, limit_approvals,
+};
 use crate::operations::level::check_policy_level;
 use crate::operations::prelude::*;
 use crate::params::{parse_record_marker, record_marker};
@@ -81,6 +84,21 @@ impl UpdateRole {
             Role::parse(v1::RoleInfo { name, description, policies, ..Default::default() })?;
         Ok(Self { change, has_description, detach, approvals: limit_approvals(approvals)? })
     }
+
+    fn apply_to(&self, old: &Role) -> Result<v1::RoleInfo, Refusal> {
+        let change = self.change.info();
+        let mut info = old.info().clone();
+        for name in &self.detach {
+            let unknown =
+                || Refusal::UnknownRolePolicy { role: change.name.clone(), name: name.clone() };
+            info.policies.remove(name).ok_or_else(unknown)?;
+        }
+        info.policies.extend(change.policies.clone());
+        if self.has_description {
+            info.description.clone_from(&change.description);
+        }
+        Ok(info)
+    }
 }
 
 impl Operation for UpdateRole {
@@ -92,26 +110,35 @@ impl Operation for UpdateRole {
         describe_role(audit, self.change.info());
         audit.put_non_empty("Detach", &self.detach.join(","));
     }
+
+    fn delegation(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<Delegation>, DecideError> {
+        if !self.approvals.is_empty() || !txn.reads.has(Feature::TrustTerms)? {
+            return Ok(None);
+        }
+        let Some(old) = txn.reads.role(&self.change.info().name)? else { return Ok(None) };
+        match self.apply_to(&old) {
+            Ok(new) if new.policies != old.info().policies => delegate_policies(txn, &new),
+            // `perform` reports the refusal, once the caller is authorized.
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        let old = find_changeable_role(txn, &self.change.info().name)?;
+        Role::parse(self.apply_to(&old)?)?;
+        check_role_level(txn, &self.change)
+    }
 }
 
 impl WriteOperation for UpdateRole {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let change = self.change.info();
         let old = find_changeable_role(txn, &change.name)?;
-        let mut info = old.info().clone();
-        for (name, text) in &info.policies {
+        let info = self.apply_to(&old)?;
+        for (name, text) in &old.info().policies {
             if self.detach.contains(name) || change.policies.contains_key(name) {
                 txn.annotations.add_replaced_policy(Some(name), text);
             }
-        }
-        for name in &self.detach {
-            let unknown =
-                || Refusal::UnknownRolePolicy { role: change.name.clone(), name: name.clone() };
-            info.policies.remove(name).ok_or_else(unknown)?;
-        }
-        info.policies.extend(change.policies.clone());
-        if self.has_description {
-            info.description.clone_from(&change.description);
         }
         check_role_level(txn, &self.change)?;
         if info.policies != old.info().policies {

@@ -23,6 +23,7 @@ fn golden_records_and_session_token() {
         session_key: vec![7],
         theft_ms: 8,
         following: None,
+        delegation: None,
     };
     check(
         &issuer,

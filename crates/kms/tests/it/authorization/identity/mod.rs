@@ -132,7 +132,30 @@ impl Service {
             jwks,
             approvals,
             key_source: None,
+            trust_terms: None,
         }
+    }
+
+    /// Registers `k8s` with the first key and these terms for its trusts.
+    pub(crate) fn set_trust_terms(
+        &mut self,
+        rule: &str,
+        accounts: &[&str],
+        prefix: &str,
+    ) -> CallResult {
+        let message = v1::TrustTerms {
+            rule: rule.into(),
+            accounts: strings(accounts),
+            subject_prefix: prefix.into(),
+        };
+        let request = self.issuer_request("k8s", &[1]);
+        let change = IdentityChange::PutIssuer {
+            issuer: terms("k8s"),
+            keys: KeySet::parse(&request.jwks).unwrap().keys,
+        };
+        let parsed = conclave_kms::identity::TrustTerms::parse(message.clone()).unwrap();
+        let approvals = self.approve_identity(&change.with_trust_terms(Some(parsed)));
+        self.call("olga", v1::PutIssuerRequest { approvals, trust_terms: Some(message), ..request })
     }
 
     pub(crate) fn put_issuer(&mut self, name: &str, keys: &[u64]) {
