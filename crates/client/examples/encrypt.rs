@@ -2,15 +2,22 @@
 //!
 //! `cargo run -- dev --exec 'cargo run --example encrypt'`
 
-#![expect(clippy::print_stdout, reason = "the program shows its results")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the program shows its results")]
 
 use std::collections::BTreeMap;
+use std::process::ExitCode;
 
 use conclave_client::v1::{CreateKeyRequest, DecryptRequest, EncryptRequest};
 use conclave_client::{Client, ClientError};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> ExitCode {
+    let Err(error) = run().await else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
+async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env()?;
     let created = client.create_key(CreateKeyRequest::default()).await?.value;
     let key_id = created.key_metadata.ok_or("the response has no key")?.key_id;

@@ -3,7 +3,9 @@
 //!
 //! `cargo run -- dev --exec 'cargo run --example envelope'`
 
-#![expect(clippy::print_stdout, reason = "the program shows its results")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the program shows its results")]
+
+use std::process::ExitCode;
 
 use conclave_client::Client;
 use conclave_client::v1::{CreateKeyRequest, DecryptRequest, GenerateDataKeyRequest};
@@ -12,7 +14,13 @@ use conclave_envelope::{
 };
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> ExitCode {
+    let Err(error) = run().await else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
+async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env()?;
     let created = client.create_key(CreateKeyRequest::default()).await?.value;
     let key_id = created.key_metadata.ok_or("the response has no key")?.key_id;

@@ -3,7 +3,9 @@
 //!
 //! `cargo run -- dev --exec 'cargo run --example sign'`
 
-#![expect(clippy::print_stdout, reason = "the program shows its results")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the program shows its results")]
+
+use std::process::ExitCode;
 
 use conclave_client::v1::{CreateKeyRequest, SignRequest, VerifyRequest};
 use conclave_client::{Client, ClientError};
@@ -11,7 +13,13 @@ use conclave_client::{Client, ClientError};
 const ALGORITHM: &str = "ECDSA_SHA_256";
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> ExitCode {
+    let Err(error) = run().await else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
+async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env()?;
     let request = CreateKeyRequest {
         key_spec: "ECC_NIST_P256".into(),
