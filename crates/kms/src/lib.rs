@@ -130,6 +130,7 @@ pub mod accounts {
     pub use crate::engine::reads::account_lookups::{
         count_accounts, find_caller_account, read_account_numbers,
     };
+    pub use crate::model::account::suspension::suspended_since_ms;
 }
 
 pub use engine::authorize::find_policy_changes;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use conclave_kms::accounts::suspended_since_ms;
 use conclave_proto::peer::{FollowerProgress, NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::{Account, Backups, Member};
 use conclave_proto::v1::{NodeActivity, NodeEvent, NodeEventKind, NodeStatus, StatusResponse};
@@ -350,6 +351,7 @@ pub(crate) fn reduce_status(status: StatusResponse, account: &Account) -> Status
         recovery_point: status.recovery_point,
         caller_account: account.id.clone(),
         caller_account_name: account.name.clone(),
+        caller_account_suspended_ms: suspended_since_ms(account),
         ..StatusResponse::default()
     }
 }

@@ -85,7 +85,13 @@ pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
     };
     if CallerAccount::of(&seen.status).is_further() {
         let known = CHECKS.into_iter().filter(|(name, _)| CHECKS_OF_ACCOUNTS.contains(name));
-        return known.map(run).collect();
+        let suspension = seen.status.caller_account_suspended_ms.map(|since_ms| {
+            let message = format!("your account has been suspended since {}", utc(since_ms));
+            let next =
+                "revoke any stolen credentials, and ask the first account's operators to resume it";
+            ("account", vec![Problem::failure(Code::AccountSuspended, "", message, next)])
+        });
+        return known.map(run).chain(suspension).collect();
     }
     // The status does not tell whether links or rules exist, so only a problem shows these checks.
     let optional = [findings::LINKS, findings::KEYS].map(|name| run((name, |_, _| {})));

@@ -69,6 +69,7 @@ codes! {
     HistoryLost = "history-lost",
     PolicyIneffective = "policy-ineffective",
     EnrolmentRuleMissing = "enrolment-rule-missing",
+    AccountSuspended = "account-suspended",
     SecondPersonMissing = "second-person-missing",
     AccessKeyExpiry = "access-key-expiry",
     AccessKeyWithoutExpiry = "access-key-without-expiry",

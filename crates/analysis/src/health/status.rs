@@ -85,6 +85,7 @@ pub fn account_status_json(status: &StatusResponse) -> Value {
         ],
     );
     json["nodes"] = status.nodes.iter().map(|node| select(node_json(node), &of_node)).collect();
+    json["suspended_ms"] = status.caller_account_suspended_ms.unwrap_or(0).into();
     json
 }
 

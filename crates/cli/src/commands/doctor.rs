@@ -85,6 +85,9 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         report
             .not_checked
             .insert("policies", "all policies, because the disks are full".to_owned());
+    } else if seen.status.caller_account_suspended_ms.is_some() {
+        report.checks.push(("policies", Vec::new()));
+        report.not_checked.insert("policies", "all policies, because of the suspension".to_owned());
     } else if report.is_serving() {
         let reader = app.client_without_request_id()?;
         let (problems, gap) = app.wait("reading the policies", check_policies(&reader)).await;

@@ -198,6 +198,12 @@ fn show_to_account(
             let since = utc(since_ms);
             writeln!(out, "Clients are held since {since}; ask the domain's operators.\n")?;
         }
+        if let Some(since) = status.caller_account_suspended_ms.map(utc) {
+            writeln!(
+                out,
+                "Your account has been suspended since {since}; ask the domain's operators.\n"
+            )?;
+        }
         writeln!(out, "{}", table(["NODE", "ROLE", "STATE", "REGION", "API"], rows))
     })
 }

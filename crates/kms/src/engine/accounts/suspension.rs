@@ -22,12 +22,17 @@ const _: () = assert!(
     Days::LONGEST.get() as u64 <= WAITING_DAYS_MAX && UNDELETE_DAYS as u64 <= WAITING_DAYS_MAX
 );
 
-/// With these, a team keeps its certificates for the time after the suspension, and stops a thief.
-const OPEN_TO_SUSPENDED: [Action; 4] = [
+/// With these, a team keeps its certificates for the time after the suspension, and finds and
+/// revokes the credentials of a thief.
+const OPEN_TO_SUSPENDED: [Action; 8] = [
     Action::RenewCertificate,
     Action::ListCertificates,
     Action::RevokeCertificate,
     Action::DeleteAccessKey,
+    Action::RemoveTrust,
+    Action::GetCallerIdentity,
+    Action::ListPrincipals,
+    Action::ListRoles,
 ];
 
 impl TxnBuilder<'_> {

@@ -14,7 +14,7 @@ pub(crate) const WAITING_DAYS_MAX: u64 = 30;
 const SUSPENSIONS_MAX: usize = 64;
 
 /// The start of the present suspension.
-pub(crate) fn suspended_since_ms(account: &Account) -> Option<u64> {
+pub fn suspended_since_ms(account: &Account) -> Option<u64> {
     account.suspensions.last().filter(|last| last.ended_ms == 0).map(|last| last.began_ms)
 }
 

@@ -78,7 +78,11 @@ fn a_suspended_account_can_only_renew_and_revoke() {
     assert_eq!(
         admitted,
         [
+            Action::ListPrincipals,
+            Action::GetCallerIdentity,
             Action::DeleteAccessKey,
+            Action::ListRoles,
+            Action::RemoveTrust,
             Action::ListCertificates,
             Action::RevokeCertificate,
             Action::RenewCertificate

@@ -55,6 +55,8 @@ fn a_team_enrols_a_person_is_suspended_and_finds_it_all_in_its_events() {
     assert_eq!(suspended["dependencies"][&key]["shared_with"], json!(["000000000000"]));
     app.fail("decrypt --in card.enc --out card", "is suspended");
     cy.succeed("certificate renew");
+    ada.fail("doctor", "has problems");
+    assert_ne!(ada.succeed("status")["suspended_ms"], 0);
     let revoked = admin.succeed("certificate revoke --file pki/quince.ben.pem");
     assert_eq!(revoked["omits_other_accounts"], true);
     admin.succeed("account resume quince");
