@@ -115,7 +115,16 @@ impl OpenRequest {
 
     /// Whether the request is for a token that is bound to the key of a person.
     pub fn is_for_person(&self) -> bool {
-        self.statement.parameters.iter().any(|pair| pair.name == PERSON_KEY)
+        self.person_key().is_some()
+    }
+
+    /// The fingerprint of that key, in hexadecimal.
+    pub fn person_key(&self) -> Option<&str> {
+        self.statement
+            .parameters
+            .iter()
+            .find(|pair| pair.name == PERSON_KEY)
+            .map(|pair| pair.value.as_str())
     }
 
     /// Whether the request gives somebody the rights of a name: it is for a token, or for a trusted role.
@@ -211,8 +220,12 @@ impl OpenRequest {
         for (label, pairs) in
             [("parameter", &statement.parameters), ("context", &statement.encryption_context)]
         {
-            fields
-                .extend(pairs.iter().map(|pair| (label, format!("{}={}", pair.name, pair.value))));
+            for Pair { name, value } in pairs {
+                // An approver who could copy the fingerprint would not ask for it.
+                let is_to_confirm = self.is_for_token() && name == PERSON_KEY;
+                let value = if is_to_confirm { "(compared with --fingerprint)" } else { value };
+                fields.push((label, format!("{name}={value}")));
+            }
         }
         fields.extend([
             ("account", statement.account.clone()),

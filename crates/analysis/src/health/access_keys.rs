@@ -8,7 +8,7 @@ use super::problem::Problem;
 use crate::text::utc;
 
 const NEXT_STEP: &str = "let the principal run `conclave access-key create` and switch to the new key; \
-    then run `conclave access-key delete ID`";
+    then run `conclave access-key delete ID`. A principal with two valid keys deletes one first";
 
 /// Names the keys in the last quarter of their lifetime or beyond it. If the settings have a limit,
 /// also names the keys that are older than the limit, and so never expire.

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use conclave_client::Client;
 use conclave_inspect::InspectError;
 use conclave_inspect::approvals::{OpenRequest, fetch, fetch_checked};
+use conclave_kms::MarkRefusal;
 use conclave_proto::v1::{ApproveRequest, DeleteApprovalRequest};
 use serde_json::{Value, json};
 
@@ -63,6 +64,14 @@ pub(crate) async fn run(app: &App, command: ApprovalCommand) -> Result<(), CliEr
         ApprovalCommand::Approve { id, fingerprint, yes } => {
             let request = fetch_one(app, &reader, &id).await?;
             app.show_for_review(&request.to_text(), !yes)?;
+            if request.person_key() != fingerprint.map(hex::encode).as_deref() {
+                let refusal = if fingerprint.is_some() {
+                    MarkRefusal::OtherFingerprint
+                } else {
+                    MarkRefusal::FingerprintMissing
+                };
+                return Err(CliError::NotDone(refusal.to_string()));
+            }
             if !yes {
                 app.confirm("Approve this request?")?;
             }

@@ -55,7 +55,17 @@ pub(crate) struct TrustArgs {
 
 pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(), CliError> {
     let SubjectArgs { issuer, subject, claims, .. } = args.subjects;
-    let terms = issuer::terms_of(issuer::find(app, &issuer).await?)?;
+    let registered = issuer::find(app, &issuer).await?;
+    if let Some(limit) = &registered.trust_terms
+        && !subject.starts_with(&limit.subject_prefix)
+        && !args.change.is_given()
+    {
+        app.print_warning(&escaped(&format!(
+            "warning: the subject does not begin with {}, so the issuer's terms leave it to the share holders",
+            limit.subject_prefix
+        )));
+    }
+    let terms = issuer::terms_of(registered)?;
     let claims = distinct_claims(claims)?;
     let has_claim_paths = claims.keys().any(|name| name.starts_with('/'));
     let duration_seconds_max = args.max_duration;

@@ -108,7 +108,8 @@ pub(crate) fn describe_enrolment(terms: &EnableIssuingCa) -> String {
         Some(EnrolmentRule::TwoPerson) if !terms.people.is_empty() => format!(
             "These principals get the mark of a person: {}. Each must belong to another person. From now on, \
              only marked principals approve, and two of them are needed for an enrolment token, a further mark, \
-             a new account, an account's new operator, and the mode aws.",
+             a new account, an account's new operator, and the mode aws. That is permanent, and covers all \
+             accounts: one without two marked people can enrol nobody until the share holders give marks.",
             terms.people.join(", ")
         ),
         Some(EnrolmentRule::TwoPerson) => "An enrolment token needs the approval of a second operator or key \

@@ -48,7 +48,7 @@ impl TrustRule {
 #[serde(deny_unknown_fields)]
 pub struct TrustTerms {
     pub(crate) rule: TrustRule,
-    accounts: BTreeSet<String>,
+    pub(crate) accounts: BTreeSet<String>,
     subject_prefix: String,
 }
 
@@ -158,7 +158,11 @@ impl fmt::Display for TrustTerms {
         }
         match self.accounts.is_empty() {
             true => write!(f, " of any account")?,
-            false => write!(f, " of the accounts {:?}", Vec::from_iter(&self.accounts))?,
+            false => write!(
+                f,
+                " of the accounts {}",
+                self.to_message().accounts.join(", ").escape_debug()
+            )?,
         }
         match self.subject_prefix.as_str() {
             "" => write!(f, " can give the account's roles to any subject.")?,

@@ -52,7 +52,8 @@ pub enum IdentityRefusal {
     /// A missing role gets the same words, because the caller may be a stranger.
     #[error(
         "Not authorized to perform sts:AssumeRoleWithWebIdentity: no trust of {role} covers the \
-         token of '{principal}'. An operator can compare with `conclave role show`"
+         token of '{principal}'. An operator can compare with `conclave role show`. Name a role of a \
+         further account by its ARN"
     )]
     NotTrusted { principal: String, role: String },
     #[error("The requested DurationSeconds exceeds {max}, the limit of the trust")]

@@ -2,6 +2,7 @@
 
 use conclave_audit::parameters::TRUST_RULE;
 use conclave_crypto::Key;
+use conclave_policy::AccountId;
 use conclave_proto::seal::SignedApproval;
 
 use super::common::{
@@ -15,6 +16,7 @@ use crate::model::identity::key_source::KeySource;
 use crate::model::identity::text::check_issuer_name;
 use crate::model::identity::trust_terms::{TrustRule, TrustTerms};
 use crate::model::identity::widening::IdentityChange;
+use crate::model::refusal::account::AccountRefusal;
 use crate::model::refusal::identity::IdentityRefusal;
 use crate::operations::prelude::*;
 
@@ -126,6 +128,11 @@ impl WriteOperation for PutIssuer {
             txn.require(Feature::TrustTerms)?;
             if terms.rule == TrustRule::TwoPerson && !txn.reads.requires_marks()? {
                 return Err(MarkRefusal::NotInTerms.into());
+            }
+            for id in terms.accounts.iter().filter_map(|digits| AccountId::parse(digits)) {
+                if !txn.knows_account(id)? {
+                    return Err(AccountRefusal::Unknown { name: id.to_string() }.into());
+                }
             }
             issuer.trust_terms = terms.clone();
         }

@@ -75,6 +75,7 @@ fn the_share_holders_stay_in_charge_beyond_the_terms_that_they_have_signed() {
     let trust_terms = Some(v1::TrustTerms { rule: "one-person".into(), ..Default::default() });
     let smuggled = v1::PutIssuerRequest { trust_terms, ..service.issuer_request("k8s", &[1]) };
     assert_needs(service.call("olga", smuggled), NEEDS_SHARES);
+    assert_needs(service.set_trust_terms("one-person", &["444444444444"], ""), "does not exist");
 
     service
         .set_trust_terms("one-person", &[TEAM, crate::common::ACCOUNT], "ns:{account}:")
