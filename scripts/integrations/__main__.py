@@ -29,18 +29,20 @@ def main() -> int:
         "--screens", type=Path, metavar="DIR", help="save screenshots; by default, of all lanes with a browser"
     )
     parser.add_argument("--install", action="store_true", help="only install the Debian packages of the lanes")
+    parser.add_argument("--without", nargs="+", default=[], metavar="LANE", help="leave out these lanes")
     parser.add_argument("names", nargs="*", metavar="LANE", help="NAME, short/NAME or long/NAME; by default, all")
     arguments = parser.parse_args()
     tiers = ["short"] if arguments.short else ["short", "long"]
     files = {f"{tier}/{file.stem}": file for tier in tiers for file in sorted(TESTS.glob(f"{tier}/**/*.py"))}
     lanes = list(files)
-    for name in arguments.names:
+    for name in [*arguments.names, *arguments.without]:
         if not any(has_name(lane, name) for lane in lanes):
             parser.error(f"there is no lane {name}; choose from: {' '.join(lanes)}")
     if arguments.names:
         lanes = [lane for lane in lanes if any(has_name(lane, name) for name in arguments.names)]
     elif arguments.screens:
         lanes = [lane for lane in lanes if "chromium" in needs_of(module_of(files[lane]))]
+    lanes = [lane for lane in lanes if not any(has_name(lane, name) for name in arguments.without)]
     if arguments.install:
         needs = {name for lane in lanes for name in needs_of(module_of(files[lane]))}
         for name in sorted(needs & counterparts.DEBIAN.keys()):

@@ -290,6 +290,8 @@ def run_in_turn(modules: Sequence[Module]) -> str:
 LARGE = [module for module in MODULES if module.sizes]
 TIMED = [module for module in MODULES if module.is_timed]
 OTHER_TESTS = f"not (test(/^neighbours::table::/) or {match_any([*LARGE, *TIMED, AWS, SIEM])})"
+# These take two fifths of the time of all lanes.
+SLOW_LANES = "long/kubernetes long/pkcs11_check"
 
 TEST_BUILDS = stage(
     "build",
@@ -345,7 +347,8 @@ RELEASE = [
         "surroundings",
         [
             step("guides", "main"),
-            step("integrations", "side"),
+            Check("integrations", f"scripts/integrations/run --without {SLOW_LANES}", track="side"),
+            Check("slow-lanes", f"scripts/integrations/run {SLOW_LANES}", track="fourth"),
             *(step(name, "third") for name in ("pods", "systemd", "haproxy", "releases", "s3")),
             Check(
                 "packages",
