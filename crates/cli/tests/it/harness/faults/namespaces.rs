@@ -23,7 +23,7 @@ pub fn enter_namespaces() -> bool {
         .args(["--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid"])
         .args(["--mount-proc", "--kill-child"])
         .arg(env::current_exe().unwrap())
-        .args(["--exact", thread::current().name().unwrap(), "--nocapture"])
+        .args(["--exact", thread::current().name().unwrap(), "--nocapture", "--include-ignored"])
         .env(INSIDE_VARIABLE, "1")
         .env("TMPDIR", scratch.path())
         .env("AWS_EC2_METADATA_DISABLED", "true")
