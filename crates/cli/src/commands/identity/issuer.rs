@@ -205,6 +205,27 @@ pub(super) fn terms_of(issuer: IssuerInfo) -> Result<IssuerTerms, CliError> {
         .map_err(|refusal| CliError::Usage(refusal.to_string()))
 }
 
+/// Returns the approved request without its keys, or `None` if the change was saved for later.
+async fn approve(
+    app: &App,
+    issuer: IssuerInfo,
+    change: IdentityChange,
+    args: &KeysArgs,
+) -> Result<Option<PutIssuerRequest>, CliError> {
+    let terms = args.read_trust_terms(app).await?;
+    let trust_terms = terms.as_ref().map(TrustTerms::to_message);
+    let approvals = args.change.collect_or_save(app, &change.with_trust_terms(terms))?;
+    let IssuerInfo { name, url, audience, .. } = issuer;
+    Ok(approvals.map(|approvals| PutIssuerRequest {
+        name,
+        url,
+        audience,
+        approvals,
+        trust_terms,
+        ..PutIssuerRequest::default()
+    }))
+}
+
 async fn put(app: &App, issuer: IssuerInfo, args: &KeysArgs, verb: &str) -> Result<(), CliError> {
     let Some(file) = &args.jwks else { return follow(app, issuer, args).await };
     let path = file.display();
@@ -215,20 +236,9 @@ async fn put(app: &App, issuer: IssuerInfo, args: &KeysArgs, verb: &str) -> Resu
     }
     let jwks = set.to_json();
     let change = IdentityChange::PutIssuer { issuer: terms_of(issuer.clone())?, keys: set.keys };
-    let terms = args.read_trust_terms(app).await?;
-    let trust_terms = terms.as_ref().map(TrustTerms::to_message);
-    let change = change.with_trust_terms(terms);
-    let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
-    let IssuerInfo { name, url, audience, .. } = issuer;
-    let request = PutIssuerRequest {
-        name: name.clone(),
-        url,
-        audience,
-        jwks,
-        approvals,
-        key_source: None,
-        trust_terms,
-    };
+    let Some(request) = approve(app, issuer, change, args).await? else { return Ok(()) };
+    let name = request.name.clone();
+    let request = PutIssuerRequest { jwks, ..request };
     let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
     let json = with_meta(json!({ "name": name, "warnings": set.skipped }), &reply);
     app.show(&json, |out| writeln!(out, "{verb} issuer {name}"))
@@ -239,21 +249,9 @@ async fn follow(app: &App, issuer: IssuerInfo, args: &KeysArgs) -> Result<(), Cl
     require_feature(app, Feature::FollowedIssuers).await?;
     let key_source = Some(source.to_message());
     let change = IdentityChange::FollowIssuer { issuer: terms_of(issuer.clone())?, source };
-    let terms = args.read_trust_terms(app).await?;
-    let trust_terms = terms.as_ref().map(TrustTerms::to_message);
-    let change = change.with_trust_terms(terms);
-    let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
-    let IssuerInfo { name, url, audience, .. } = issuer;
-    let jwks = String::new();
-    let request = PutIssuerRequest {
-        name: name.clone(),
-        url,
-        audience,
-        jwks,
-        approvals,
-        key_source,
-        trust_terms,
-    };
+    let Some(request) = approve(app, issuer, change, args).await? else { return Ok(()) };
+    let name = request.name.clone();
+    let request = PutIssuerRequest { key_source, ..request };
     let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
     app.show(&with_meta(json!({ "name": name, "warnings": [] }), &reply), |out| {
         writeln!(out, "following the keys of issuer {name}")?;
