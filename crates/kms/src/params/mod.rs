@@ -24,7 +24,7 @@ pub use imported::{MaterialDescription, MaterialIdText};
 pub use labels::{
     DESCRIPTION_BYTES_MAX, Description, TAGS_BYTES_MAX, TAGS_MAX, TagKey, TagKeys, Tags,
 };
-pub(crate) use marker::{parse_record_marker, record_marker};
+pub(crate) use marker::{KeysThenGrants, parse_record_marker, record_marker};
 pub use numbers::{DataKeyBytes, DataKeySpec, PageLimit, RANDOM_BYTES_MAX, RandomBytes};
 pub use payload::{
     BinaryParam, CIPHERTEXT_BYTES_MAX, CONTEXT_BYTES_MAX, CONTEXT_NAME_BYTES_MAX,

@@ -6,7 +6,7 @@ use conclave_proto::audit::ApprovalSignature;
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 
-use super::name_uses::{self, Position, Receiver};
+use super::name_uses::{self, Receiver};
 use crate::engine::authorize::consent::{Tally, own_consent};
 use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
 use crate::engine::reads::RecordPage;
@@ -14,7 +14,7 @@ use crate::model::access::{BuiltInRole, verify_approval};
 use crate::model::records::ApprovalRecord;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
-use crate::params::{parse_record_marker, record_marker};
+use crate::params::{KeysThenGrants, parse_record_marker, record_marker};
 
 /// The records examined for a page. A record can have 64 KiB.
 const SCANNED_MAX: usize = 32;
@@ -27,7 +27,7 @@ pub(crate) struct ListApprovals {
     id: Option<RecordId>,
     after: Option<RecordId>,
     /// With it, the pages are those of the uses of a name, and each has the request `id`.
-    name_uses: Option<Position>,
+    name_uses: Option<KeysThenGrants>,
 }
 
 impl ListApprovals {
@@ -37,7 +37,7 @@ impl ListApprovals {
             return Ok(Self {
                 id,
                 after: None,
-                name_uses: Some(Position::parse(&request.marker)?),
+                name_uses: Some(KeysThenGrants::parse(Kind::KeyPolicy, &request.marker)?),
             });
         }
         let after = parse_record_marker(Kind::Approval, &request.marker)?;

@@ -6,16 +6,14 @@
 //! account, and then through all its grants. The key of another account brings no right without a role.
 
 use conclave_policy::{Statement, StatementEffect, without_role_path};
-use conclave_store::{Kind, RecordId};
+use conclave_store::Kind;
 
 use crate::operations::prelude::*;
-use crate::params::{parse_record_marker, record_marker};
+use crate::params::{KeysThenGrants, record_marker};
 
 /// The records that a page examines. A page holds up the applying of entries.
 const POLICIES_PER_PAGE: usize = 100;
 const GRANTS_PER_PAGE: usize = 1_000;
-/// Begins the markers of the second part.
-const GRANTS_MARKER: &str = "grants:";
 
 /// The name whose rights somebody is about to get.
 #[derive(Clone, Copy)]
@@ -24,32 +22,16 @@ pub(super) enum Receiver<'a> {
     Role(&'a str),
 }
 
-/// The place where a page begins: after this record, or at the first record of its kind.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Position {
-    KeyPolicies(Option<RecordId>),
-    Grants(Option<RecordId>),
-}
-
-impl Position {
-    pub(super) fn parse(marker: &str) -> Result<Self, Refusal> {
-        match marker.strip_prefix(GRANTS_MARKER) {
-            Some(marker) => parse_record_marker(Kind::Grant, marker).map(Self::Grants),
-            None => parse_record_marker(Kind::KeyPolicy, marker).map(Self::KeyPolicies),
-        }
-    }
-}
-
 /// A page of the uses of a name, and the marker of the next page.
 pub(super) fn read_page(
     txn: &TxnBuilder<'_>,
     receiver: Receiver<'_>,
-    position: Position,
+    position: KeysThenGrants,
 ) -> Result<(Vec<v1::NameUse>, Option<String>), DecideError> {
     let mut uses = Vec::new();
     let after = match position {
-        Position::Grants(after) => after,
-        Position::KeyPolicies(after) => {
+        KeysThenGrants::Grants(after) => after,
+        KeysThenGrants::Keys(after) => {
             let page = txn.reads.unguarded_page_of_key_policies(after.as_ref(), POLICIES_PER_PAGE);
             for record in &page.records {
                 let stored = txn.reads.unguarded_key_policy(*record)?;
@@ -94,7 +76,7 @@ pub(super) fn read_page(
         uses.push(v1::NameUse { key_arn: txn.domain.key_arn(grant.key), place, detail });
     }
     let last = page.last().filter(|_| has_more);
-    Ok((uses, last.map(|record| format!("{GRANTS_MARKER}{}", record_marker(record)))))
+    Ok((uses, last.map(|record| KeysThenGrants::grants_marker(Some(record)))))
 }
 
 /// The effect and the first actions. The name may also be an exemption from a Deny.

@@ -5,11 +5,11 @@ use conclave_proto::record;
 use conclave_store::Kind;
 
 use super::common::{LiveAccount, find_account};
-use super::dependencies::DependencyCursor;
+use super::dependencies::read_dependencies;
 use crate::model::account::suspension::suspended_since_ms;
 use crate::model::principal::check_name;
 use crate::operations::prelude::*;
-use crate::params::AccountName;
+use crate::params::{AccountName, KeysThenGrants};
 
 /// A page that searches trusts ends once its accounts have this many roles.
 const SEARCHED_ROLES_MAX: u32 = 1_000;
@@ -23,7 +23,7 @@ pub(crate) struct ListAccounts {
 #[derive(Debug)]
 enum AccountSelection {
     All { after: Option<AccountId>, trusting_issuer: Option<String> },
-    Dependencies(AccountName, DependencyCursor),
+    Dependencies(AccountName, KeysThenGrants),
 }
 
 impl ListAccounts {
@@ -35,7 +35,7 @@ impl ListAccounts {
                 return Err(Refusal::unsupported("dependenciesOf with trustingIssuer"));
             }
             let name = AccountName::parse(&request.dependencies_of)?;
-            let cursor = DependencyCursor::parse(&request.marker)?;
+            let cursor = KeysThenGrants::parse(Kind::Key, &request.marker)?;
             return Ok(Self { limit, selection: AccountSelection::Dependencies(name, cursor) });
         }
         if let Some(name) = &trusting_issuer {
@@ -103,7 +103,7 @@ impl ReadOperation for ListAccounts {
             AccountSelection::Dependencies(name, cursor) => {
                 let LiveAccount { account, stored } = find_account(txn, name)?;
                 txn.add_affected_account(account);
-                let (dependencies, next_marker) = cursor.read_page(txn, account)?;
+                let (dependencies, next_marker) = read_dependencies(*cursor, txn, account)?;
                 (
                     vec![v1::AccountInfo { dependencies, ..account_info(txn, account, &stored) }],
                     next_marker,
