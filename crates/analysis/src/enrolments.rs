@@ -43,6 +43,8 @@ pub struct OpenToken {
     pub is_suspended: bool,
     /// Whether it would replace the credentials of an existing principal.
     pub replaces: bool,
+    /// How many further machines it can enrol. 0 unless it is a token for machines.
+    pub machines_left: u32,
 }
 
 impl Enrolments {
@@ -92,9 +94,9 @@ impl Enrolments {
 }
 
 impl Enrolment {
-    /// The creator, and then the approvers.
+    /// The creator, the approvers, and those who have added machines.
     pub fn consents(&self) -> impl Iterator<Item = &ConsentInfo> {
-        self.by.creator.iter().chain(&self.by.approvers)
+        self.by.creator.iter().chain(&self.by.approvers).chain(&self.by.extended_by)
     }
 
     /// One line for a terminal.
@@ -105,7 +107,14 @@ impl Enrolment {
             ref names => format!("approved by {}", names.join(", ")),
         };
         let roles = or_dash(&self.roles.join(", "));
-        escaped(&format!("{} (roles: {roles}), token of {creator}, {approval}", self.name))
+        let machines = match self.extenders()[..] {
+            [] => String::new(),
+            ref names => format!("; further machines by {}", names.join(", ")),
+        };
+        escaped(&format!(
+            "{} (roles: {roles}), token of {creator}, {approval}{machines}",
+            self.name
+        ))
     }
 
     /// The facts of [`Self::to_text`], and the certificate of the creator.
@@ -116,6 +125,7 @@ impl Enrolment {
             "creator": self.by.creator.as_ref().map(|it| &it.principal),
             "creator_serial": self.by.creator.as_ref().map(|it| &it.certificate_serial),
             "approvers": self.approvers(),
+            "extended_by": self.extenders(),
         })
     }
 
@@ -124,6 +134,10 @@ impl Enrolment {
         let token = certificate.token.clone()?;
         let by = token.enrolment.unwrap_or_default();
         Some(Self { name: certificate.name.clone(), roles: token.roles, by })
+    }
+
+    fn extenders(&self) -> Vec<&str> {
+        self.by.extended_by.iter().map(|it| it.principal.as_str()).collect()
     }
 
     fn approvers(&self) -> Vec<&str> {
@@ -147,6 +161,10 @@ impl OpenToken {
             not_after_ms: certificate.not_after_ms,
             is_suspended,
             replaces: certificate.token.as_ref().is_some_and(|token| token.replaces),
+            machines_left: certificate
+                .token
+                .as_ref()
+                .map_or(0, |it| it.machines.saturating_sub(it.machines_enrolled)),
         })
     }
 
@@ -155,7 +173,10 @@ impl OpenToken {
         let serial = escaped(&self.serial);
         let state =
             if self.is_suspended { "suspended for lack of rights, but valid" } else { "open" };
-        let effect = if self.replaces { ", replaces its credentials" } else { "" };
+        let mut effect = if self.replaces { ", replaces its credentials" } else { "" }.to_owned();
+        if self.machines_left > 0 {
+            effect += &format!(", machines left: {}", self.machines_left);
+        }
         format!(
             "{}{effect}; {state} until {}, serial {serial}",
             self.enrolment.to_text(),
@@ -168,6 +189,7 @@ impl OpenToken {
         let mut json = self.enrolment.to_json();
         json["is_suspended"] = json!(self.is_suspended);
         json["replaces"] = json!(self.replaces);
+        json["machines_left"] = json!(self.machines_left);
         json["serial"] = json!(self.serial);
         json["not_after_ms"] = json!(self.not_after_ms);
         json
@@ -191,7 +213,7 @@ mod tests {
     fn by(creator: &str, approvers: &[&str]) -> Option<EnrolmentInfo> {
         let consent = |name: &str| ConsentInfo { principal: name.into(), ..Default::default() };
         let approvers = approvers.iter().map(|name| consent(name)).collect();
-        Some(EnrolmentInfo { creator: Some(consent(creator)), approvers })
+        Some(EnrolmentInfo { creator: Some(consent(creator)), approvers, ..Default::default() })
     }
 
     #[test]

@@ -61,8 +61,17 @@ pub const REPLACES: &str = "Replaces";
 pub const LIFETIME_SECONDS: &str = "LifetimeSeconds";
 /// `true` if the terms of an issuing CA require a second person for each enrolment.
 pub const TWO_PERSON_ENROLMENT: &str = "TwoPersonEnrolment";
-/// The fingerprint of the key to which the enrolment token of a person is bound.
+/// The fingerprint of the key to which the enrolment token of a person is bound. For the first
+/// operators of an account, their sorted fingerprints, joined by commas.
 pub const PERSON_KEY: &str = "PersonKeySha256";
+/// The number of machines that an enrolment token may enrol.
+pub const MACHINES: &str = "Machines";
+/// `true` if an enrolment token adds machines to an existing principal.
+pub const EXTENDS: &str = "Extends";
+/// `true` if the last person of an account has made the token, and the first account approves.
+pub const SUCCESSOR: &str = "Successor";
+/// In the approval request for a successor: the hash of the document on the account's other people.
+pub const DEPARTURES_SHA256: &str = "DeparturesSha256";
 /// Whether the principals of the entry get the mark of a person, or lose it.
 pub const MARKED: &str = "Marked";
 /// The URL from which the leader fetches the keys of a followed issuer.

@@ -120,8 +120,8 @@ pub mod certificates {
     pub use crate::model::certificate_family::CertificateStatus;
     pub use crate::model::refusal::certificate::CertificateRefusal;
     pub use crate::operations::certificates::{
-        certificate_status, find_expiring_certificates, find_principal_refusal, read_certificates,
-        read_issuing_ca,
+        MACHINES_MAX, certificate_status, comes_from_token, find_expiring_certificates,
+        find_principal_refusal, read_certificates, read_issuing_ca,
     };
 }
 

@@ -99,6 +99,8 @@ define_features! {
     MarkedPeople: 19, "the mark of a person";
     /// An issuer's terms let accounts approve trusts. An older node would keep them for the next issuer of the name.
     TrustTerms: 20, "a rule for the trusts of an issuer";
+    /// Tokens for machines, first operators and successors. An older node would take them for ordinary tokens.
+    TokenKinds: 21, "a token for several machines, a first operator or a successor";
 }
 
 impl Feature {

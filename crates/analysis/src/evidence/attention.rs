@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::{
-    COMPROMISED, EFFECT, KEYS_URL, REPLACES, REPLICA_REGION, ROLES, Step, TOKEN_APPROVERS,
-    TOKEN_CREATOR, TRUST_RULE, TWO_PERSON_ENROLMENT, parameter,
+    COMPROMISED, EFFECT, KEYS_URL, REPLACES, REPLICA_REGION, ROLES, SUCCESSOR, Step,
+    TOKEN_APPROVERS, TOKEN_CREATOR, TRUST_RULE, TWO_PERSON_ENROLMENT, parameter,
 };
 use conclave_kms::identity::TrustRule;
 use conclave_proto::audit::{Entry, Outcome};
@@ -23,6 +23,7 @@ const EXAMPLES_MAX: usize = 10;
 #[serde(rename_all = "kebab-case")]
 #[expect(missing_docs, reason = "`Concern::describe` explains the variants")]
 pub enum Concern {
+    Successor,
     Incomplete,
     UnknownAction,
     ResidencyViolated,
@@ -52,6 +53,9 @@ impl Concern {
     /// The finding for people, and the chapter with the details.
     fn describe(self) -> (&'static str, &'static str) {
         match self {
+            Self::Successor => {
+                ("The last person of an account has enrolled a successor", title::CHANGES)
+            }
             Self::Incomplete => ("The report is incomplete", title::LOG),
             Self::UnknownAction => ("This version does not know an action", title::CHANGES),
             Self::ResidencyViolated => ("Keys were outside their regions", title::RESIDENCY),
@@ -108,6 +112,7 @@ impl Concern {
         Some(match action {
             _ if parameter(entry, COMPROMISED) == Some("true") => Self::StolenNode,
             A::RecoverDomain if Step::of(entry) == Some(Step::Commit) => Self::Recovery,
+            A::EnrolClient if parameter(entry, SUCCESSOR).is_some() => Self::Successor,
             A::EnrolClient if parameter(entry, REPLACES).is_some() => Self::ReplacedCredentials,
             // The repetition of an enrolment has no roles, and creates no principal.
             A::EnrolClient

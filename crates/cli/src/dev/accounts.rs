@@ -52,6 +52,7 @@ impl DevAccount {
             id: self.id.clone(),
             operators: vec![ada.clone(), ben.clone()],
             keys_max: None,
+            ..Default::default()
         };
         operator.create_account(request).await?;
         // Nobody can change their own roles.

@@ -1,7 +1,7 @@
 //! Lists, signs and rejects approval requests.
 
 use conclave_analysis::text::canonical;
-use conclave_audit::parameters::{LIFETIME_SECONDS, REPLACES, ROLES};
+use conclave_audit::parameters::{LIFETIME_SECONDS, MACHINES, REPLACES, ROLES};
 use conclave_crypto::sha256;
 use conclave_inspect::approvals::{self, OpenRequest};
 use conclave_proto::v1::{ApproveRequest, DeleteApprovalRequest};
@@ -79,7 +79,7 @@ fn digest(request: &OpenRequest) -> String {
 }
 
 fn to_json(request: &OpenRequest) -> Value {
-    let documents = request.info.documents.iter().filter_map(|document| {
+    let documents = request.policies().filter_map(|document| {
         Some(json!({ "name": request.parameter_of(document)?, "value": canonical(document) }))
     });
     let mut json = request.to_json();
@@ -93,15 +93,10 @@ fn to_json(request: &OpenRequest) -> Value {
 /// The parameters of the action `certificates/token` that repeat the request. `None` unless the
 /// request is for an ordinary enrolment token.
 fn token_json(request: &OpenRequest) -> Option<Value> {
-    let parameter = |name: &str| {
-        let found = request.statement.parameters.iter().find(|pair| pair.name == name);
-        found.map(|pair| pair.value.as_str())
-    };
-    let resource = request
-        .statement
-        .resources
-        .first()
-        .filter(|_| request.is_for_token() && !request.is_for_person())?;
+    let parameter = |name: &str| request.parameter(name);
+    let resource = request.statement.resources.first().filter(|_| {
+        request.is_for_token() && !request.is_for_person() && parameter(MACHINES).is_none()
+    })?;
     Some(json!({
         "name": resource.rsplit('/').next(),
         "roles": parameter(ROLES).unwrap_or_default().split_terminator(',').collect::<Vec<_>>(),

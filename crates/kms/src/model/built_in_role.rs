@@ -12,6 +12,11 @@ pub enum BuiltInRole {
 }
 
 impl BuiltInRole {
+    /// Whether `roles` has this role.
+    pub fn is_in(self, roles: &[String]) -> bool {
+        roles.iter().any(|role| role == self.name())
+    }
+
     /// Every built-in role.
     pub const ALL: [Self; 5] =
         [Self::Operator, Self::KeyAdministrator, Self::KeyImporter, Self::KeyUser, Self::Auditor];

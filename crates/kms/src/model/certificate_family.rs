@@ -184,9 +184,21 @@ impl CertificateFamily {
                 ..Default::default()
             });
         }
+        self.push_issued(issued, parent.map(Identity::serial));
+    }
+
+    /// Records the enrolment of a machine, whose token is in another family. A repetition descends
+    /// from the newest member, so that the revocation of any certificate of the machine covers it.
+    pub(crate) fn add_machine(&mut self, issued: &Identity, token: &Identity) {
+        let parent =
+            self.members().last().map_or(token.serial(), |newest| &newest.serial).to_owned();
+        self.push_issued(issued, Some(&parent));
+    }
+
+    fn push_issued(&mut self, issued: &Identity, parent: Option<&str>) {
         self.0.members.push(FamilyMember {
             serial: issued.serial().to_owned(),
-            parent: parent.map_or("", Identity::serial).to_owned(),
+            parent: parent.unwrap_or_default().to_owned(),
             tbs_sha256: issued.tbs_sha256().to_vec(),
             not_after_ms: end_ms(issued),
             revoked_ms: 0,

@@ -34,6 +34,7 @@ fn domain_with_teams() -> TestDomain {
             id: team.id.into(),
             operators: vec![team.principal("operator"), team.admin()],
             keys_max: None,
+            ..Default::default()
         };
         must(&domain, "operator", request);
         let roles = BuiltInRole::ALL.map(|role| role.name().to_owned()).to_vec();

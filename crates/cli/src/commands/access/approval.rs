@@ -8,6 +8,7 @@ use conclave_client::Client;
 use conclave_inspect::InspectError;
 use conclave_inspect::approvals::{OpenRequest, fetch, fetch_checked};
 use conclave_kms::MarkRefusal;
+use conclave_kms::access::join_fingerprints;
 use conclave_proto::v1::{ApproveRequest, DeleteApprovalRequest};
 use serde_json::{Value, json};
 
@@ -32,9 +33,9 @@ pub(crate) enum ApprovalCommand {
         /// The id of the approval request.
         id: String,
         /// For the token of a person: the fingerprint of their key. Get it from that person, never from
-        /// the requester or from the request.
+        /// the requester or from the request. Repeat it for each operator of a new account.
         #[arg(long, value_parser = parse_fingerprint)]
-        fingerprint: Option<[u8; 32]>,
+        fingerprint: Vec<[u8; 32]>,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -64,8 +65,8 @@ pub(crate) async fn run(app: &App, command: ApprovalCommand) -> Result<(), CliEr
         ApprovalCommand::Approve { id, fingerprint, yes } => {
             let request = fetch_one(app, &reader, &id).await?;
             app.show_for_review(&request.to_text(), !yes)?;
-            if request.person_key() != fingerprint.map(hex::encode).as_deref() {
-                let refusal = if fingerprint.is_some() {
+            if request.person_key().unwrap_or_default() != join_fingerprints(&fingerprint) {
+                let refusal = if !fingerprint.is_empty() {
                     MarkRefusal::OtherFingerprint
                 } else {
                     MarkRefusal::FingerprintMissing
@@ -76,7 +77,7 @@ pub(crate) async fn run(app: &App, command: ApprovalCommand) -> Result<(), CliEr
                 app.confirm("Approve this request?")?;
             }
             let signature = app.tls()?.sign(&request.message())?;
-            let person_key_sha256 = fingerprint.map(Vec::from).unwrap_or_default();
+            let person_key_sha256 = fingerprint.concat();
             let approve = ApproveRequest { id: id.clone(), signature, person_key_sha256 };
             let reply = app.wait("approving", app.client()?.approve(approve)).await?;
             app.show(&with_meta(json!({ "id": id, "request": request.to_json() }), &reply), |out| {

@@ -100,6 +100,7 @@ async fn enable(
         node_lifetime_seconds: terms.node_lifetime_seconds,
         enrolment: terms.enrolment.clone(),
         people: terms.people.clone(),
+        tokens: terms.tokens.clone(),
         approvals: approvals.collect_for(&[enable_ca_action(terms.clone())])?,
     };
     let reply = app.wait("enabling the CA", client.enable_issuing_ca(request)).await?;
@@ -109,6 +110,7 @@ async fn enable(
         "enrolled_by_one_person": alone.json,
         "state": CaState::Active.as_str(),
         "people": terms.people,
+        "tokens": terms.tokens,
         "sha256_fingerprint": hex::encode(chain.fingerprint()),
         "client_lifetime_seconds": terms.client_lifetime_seconds,
         "node_lifetime_seconds": terms.node_lifetime_seconds,
@@ -155,6 +157,7 @@ async fn status(app: &App) -> Result<(), CliError> {
         "enrolled_by_one_person": alone.json,
         "state": ca.state,
         "requires_marks": ca.requires_marks,
+        "tokens": ca.tokens,
         "has_pending_key": ca.has_pending_key,
         "sha256_fingerprint": fingerprint,
         "not_after": time(ca.not_after_ms),
@@ -186,6 +189,7 @@ async fn status(app: &App) -> Result<(), CliError> {
                 or_dash(&ca.enrolment)
             },
         ),
+        ("tokens", or_dash(&ca.tokens.join(", "))),
         ("next key", next_key.to_owned()),
     ]);
     let choice =

@@ -13,6 +13,7 @@ use clap::Args;
 use conclave_client::{Client, ClientError, Endpoint, EnrolmentToken};
 use conclave_crypto::sha256;
 use conclave_input::{Limit, read_text};
+use conclave_kms::certificates::comes_from_token;
 use conclave_pki::issuing::RenewalRequest;
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect};
 use conclave_proto::v1::EnrolClientRequest;
@@ -70,7 +71,7 @@ pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
     files::create_private_dir(&args.dir)?;
     let (paths, _lock) = lock_dir(&args.dir, &identity)?;
     let enrolled = match load_tls(&paths.tls) {
-        Ok(found) if identity.lineage().may_precede(found.identity().lineage()) => found,
+        Ok(found) if comes_from_token(identity.lineage(), found.identity().lineage()) => found,
         _ => {
             let (ca, credential) = (token.ca_pem.as_bytes(), token.credential_pem.as_bytes());
             let (kinds, now) = ([IdentityKind::Client], SystemTime::now());
@@ -90,7 +91,7 @@ pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
     };
     // A file that stays is private, and has only a copy of a key in the same directory.
     let _ = fs::remove_file(&paths.pending);
-    show(app, enrolled.identity(), &paths)
+    show(app, &identity, enrolled.identity(), &paths)
 }
 
 /// A repetition prints the fingerprint of the same key.
@@ -201,7 +202,7 @@ fn env_script(token: &EnrolmentToken<'_>, tls: &TlsFiles) -> String {
     .concat()
 }
 
-fn show(app: &App, enrolled: &Identity, paths: &Paths) -> Result<(), CliError> {
+fn show(app: &App, token: &Identity, enrolled: &Identity, paths: &Paths) -> Result<(), CliError> {
     let (name, end) = (enrolled.name(), utc_secs(enrolled.not_after()));
     let json = json!({
         "name": name,
@@ -213,7 +214,11 @@ fn show(app: &App, enrolled: &Identity, paths: &Paths) -> Result<(), CliError> {
         "env": paths.env,
     });
     app.show(&json, |out| {
-        writeln!(out, "{name} is enrolled, with a certificate until {end}. The token is used up.")?;
+        let fate = match token.lineage().may_precede(enrolled.lineage()) {
+ true => "The token is used up.".to_owned(),
+ false => format!("Delete the token here.\nTo stop this machine alone: conclave certificate revoke {} --principal {name}", enrolled.serial()),
+};
+writeln!(out, "{name} is enrolled, with a certificate until {end}. {fate}")?;
         writeln!(out, "Next: . {}", paths.env.display())?;
         writeln!(out, "Then keep `conclave agent` or `conclave certificate renew --watch` running.")
     })

@@ -49,7 +49,7 @@ impl Note {
         };
         note.omits_accounts = true;
         note.text += &printable(&format!(
-            "Not listed: {subject} in {others}. They still work, and the auditors there find them with `conclave audit list --action EnrolClient`."
+            "Not listed: {subject} in {others}. If there are any, they still work, and the auditors there find them with `conclave audit list --action EnrolClient`."
         ));
         note.text.push('\n');
         note

@@ -8,6 +8,7 @@ mod list;
 mod renew;
 mod revoke;
 mod token;
+pub(crate) mod token_file;
 
 use clap::Subcommand;
 

@@ -97,6 +97,7 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         "revoked_serials": revoked.revoked_serials,
         "deleted_access_keys": revoked.deleted_access_keys,
         "older_access_keys": revoked.older_access_keys,
+        "machine_serials": revoked.machine_serials,
         "unconfirmed_nodes": revoked.unconfirmed_nodes,
         "warnings": warnings,
     });
@@ -173,6 +174,12 @@ fn write_result(
     }
     for id in &revoked.older_access_keys {
         line(format!("  conclave access-key delete {id}"))?;
+    }
+    if !revoked.machine_serials.is_empty() {
+        line("The machines that have used this token keep working. To stop them:".to_owned())?;
+    }
+    for serial in &revoked.machine_serials {
+        line(format!("  conclave certificate revoke {serial}"))?;
     }
     if !revoked.unconfirmed_nodes.is_empty() {
         line(format!(

@@ -3,20 +3,25 @@
 use clap::{Args, Subcommand};
 use conclave_analysis::account::account_json;
 use conclave_inspect::all_pages;
+use conclave_kms::access::BuiltInRole;
 use conclave_pki::PrincipalName;
 use conclave_policy::AccountId;
+use conclave_proto::Feature;
 use conclave_proto::v1::{
-    AddAccountOperatorRequest, CreateAccountRequest, GetCallerIdentityRequest, ListAccountsRequest,
-    RemoveAccountRequest, UpdateAccountRequest,
+    AddAccountOperatorRequest, CreateAccountRequest, CreateEnrolmentTokenRequest,
+    GetCallerIdentityRequest, ListAccountsRequest, RemoveAccountRequest, UpdateAccountRequest,
 };
 use serde_json::{Value, json};
 
 use super::suspension::{self, SuspendArgs};
 use crate::{
     app::App,
+    commands::certificate::token_file::TokenFile,
+    commands::status::require_feature,
     error::CliError,
     output::{lines, or_dash, table, with_meta},
     time::utc,
+    values::parse_fingerprint,
 };
 
 #[derive(Debug, Subcommand)]
@@ -67,14 +72,32 @@ pub(crate) struct CreateArgs {
     /// Lower-case letters, digits and '-'. The names of all its principals begin with NAME and a dot.
     name: String,
     /// A new principal with the role operator, such as NAME.ada; pass at least two.
-    #[arg(long = "operator", value_name = "PRINCIPAL", required = true)]
-    operators: Vec<PrincipalName>,
+    ///
+    /// Write PRINCIPAL=FINGERPRINT, with the output of that person's `conclave certificate enrol
+    /// --new-key`, to get the file PRINCIPAL.token. Otherwise the operators need the offline CA.
+    #[arg(long = "operator", value_name = "PRINCIPAL", required = true, value_parser = parse_operator)]
+    operators: Vec<FirstOperator>,
     /// The 12 digits in the account's ARNs; random by default.
     #[arg(long, value_name = "DIGITS", value_parser = parse_account_id)]
     id: Option<String>,
     /// The most keys that the account may have; 1000 by default.
     #[arg(long, value_name = "NUMBER")]
     keys_max: Option<u32>,
+}
+
+#[derive(Clone, Debug)]
+struct FirstOperator {
+    name: String,
+    key_sha256: Option<Vec<u8>>,
+}
+
+fn parse_operator(text: &str) -> Result<FirstOperator, String> {
+    let (name, key_sha256) = match text.split_once('=') {
+        Some((name, fingerprint)) => (name, Some(parse_fingerprint(fingerprint)?.to_vec())),
+        None => (text, None),
+    };
+    let name = name.parse::<PrincipalName>().map_err(|error| error.to_string())?.to_string();
+    Ok(FirstOperator { name, key_sha256 })
 }
 
 pub(crate) async fn run(app: &App, command: AccountCommand) -> Result<(), CliError> {
@@ -148,26 +171,54 @@ pub(crate) fn parse_account_id(text: &str) -> Result<String, &'static str> {
 }
 
 async fn create(app: &App, args: CreateArgs) -> Result<(), CliError> {
-    let operators: Vec<_> = args.operators.iter().map(ToString::to_string).collect();
+    let operators: Vec<_> = args.operators.iter().map(|it| it.name.clone()).collect();
+    let mut paths = Vec::new();
+    let mut tokens = Vec::new();
+    for FirstOperator { name, key_sha256 } in args.operators {
+        let Some(person_key_sha256) = key_sha256 else { continue };
+        let path = format!("{name}.token");
+        let roles = vec![BuiltInRole::Operator.name().to_owned()];
+        let request =
+            CreateEnrolmentTokenRequest { name, roles, person_key_sha256, ..Default::default() };
+        tokens.push((TokenFile::create(app, path.as_ref())?, request));
+        paths.push(path);
+    }
+    if !tokens.is_empty() {
+        require_feature(app, Feature::TokenKinds).await?;
+    }
     let request = CreateAccountRequest {
         name: args.name,
         id: args.id.unwrap_or_default(),
         operators: operators.clone(),
         keys_max: args.keys_max,
+        operator_keys_sha256: tokens.iter().map(|(_, it)| it.person_key_sha256.clone()).collect(),
     };
     let reply = app.wait("creating the account", app.client()?.create_account(request)).await?;
     let account =
         reply.value.account.as_ref().ok_or(CliError::Protocol("the account is missing"))?;
+    let client = app.client_without_request_id()?;
+    for (file, request) in tokens {
+        let advice = "The account exists. Fetch each missing token with `conclave certificate token PRINCIPAL --role operator --person FINGERPRINT`.";
+        file.fill(app, &client, request).await.inspect_err(|_| app.print_note(advice))?;
+    }
+    let next = match paths[..] {
+        [] => next_step(&operators),
+        _ => format!(
+            "Next: send {} to their owners, who run `conclave certificate enrol --in FILE --dir DIR` within 7 days.",
+            paths.join(" and ")
+        ),
+    };
     let mut json = account_json(account);
     json["operators"] = json!(operators);
+    json["token_files"] = json!(paths);
     let text = lines([
         ("account", format!("{} ({})", account.name, account.id)),
         ("keys max", account.keys_max.to_string()),
     ]);
-    app.show(&with_meta(json, &reply), |out| writeln!(out, "{text}{}", next_step(&operators)))
+    app.show(&with_meta(json, &reply), |out| writeln!(out, "{text}{next}"))
 }
 
-/// No command of the domain gives a new operator a credential.
+/// For operators without a token.
 fn next_step(operators: &[String]) -> String {
     let whom = match operators {
         [only] => format!("{only} a certificate"),

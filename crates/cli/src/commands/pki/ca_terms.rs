@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use conclave_input::time::DAY_SECS;
-use conclave_kms::access::{EnrolmentRule, enable_ca_action};
+use conclave_kms::access::{EnrolmentRule, TokenKind, enable_ca_action};
 use conclave_pki::PrincipalName;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::seal::EnableIssuingCa;
@@ -37,6 +37,10 @@ pub(crate) struct CaTermsArgs {
     /// principals can approve, in every account, and that cannot be undone. Requires --enrolment two-person.
     #[arg(long = "person", value_name = "PRINCIPAL", requires = "enrolment")]
     people: Vec<PrincipalName>,
+    /// The further kinds of enrolment tokens that two marked people can make: any of first-operators,
+    /// machines and successors, joined by commas, or none. By default, the domain keeps its list.
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', requires = "enrolment")]
+    tokens: Vec<String>,
 }
 
 impl CaTermsArgs {
@@ -83,6 +87,8 @@ impl CaTermsArgs {
             node_lifetime_seconds: self.node_lifetime.unwrap_or(0),
             enrolment: self.enrolment.clone().unwrap_or_default(),
             people: people.into_iter().collect(),
+            tokens: TokenKind::parse_list(self.tokens.clone())
+                .map_err(|error| CliError::Usage(format!("--tokens: {error}")))?,
         };
         Ok((chain, terms))
     }
@@ -102,6 +108,19 @@ pub(crate) fn describe_lifetimes(terms: &EnableIssuingCa) -> String {
 
 /// What the rule for enrolment in `terms` allows, in whole sentences.
 pub(crate) fn describe_enrolment(terms: &EnableIssuingCa) -> String {
+    let mut lines = vec![describe_rule(terms)];
+    for kind in TokenKind::ALL.into_iter().filter(|_| !terms.tokens.is_empty()) {
+        let verb = if kind.is_in(&terms.tokens) { "can" } else { "cannot" };
+        lines.push(match kind {
+            TokenKind::FirstOperators => format!("Two people of the first account {verb} enrol the operators of an account that they create."),
+            TokenKind::Machines => format!("Two people {verb} enrol further machines for a service, with one token."),
+            TokenKind::Successors => format!("The last person of a team {verb} enrol a successor, with an operator of the first account."),
+        });
+    }
+    lines.join("\n")
+}
+
+fn describe_rule(terms: &EnableIssuingCa) -> String {
     let alone = "one operator alone can enrol a new principal with any role, and so read all data, \
                  unless the access settings name approvers";
     match EnrolmentRule::parse(&terms.enrolment) {

@@ -1,6 +1,7 @@
 //! The parts of a transaction that depend on accounts.
 
 mod affected;
+mod departures;
 mod owners;
 mod suspension;
 

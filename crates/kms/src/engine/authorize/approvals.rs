@@ -27,7 +27,7 @@ use conclave_store::{Kind, RecordId};
 use prost::Message;
 
 use super::check::{Check, Evaluation, evaluate_all};
-use super::consent::{Tally, tally};
+use super::consent::{SecondPerson, Tally, tally};
 use super::subject::Subject;
 use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
@@ -107,9 +107,13 @@ pub(super) fn evaluate(
     };
     let open = txn.reads.approval(id)?.filter(is_valid);
     let is_open = open.is_some();
+    let second_person = SecondPerson::of(&statement.action, &statement.parameters);
     let (approval, mut tally) = match open {
         Some(open) => count_signatures(txn, open)?,
-        None => (Approval::default(), tally(txn, &subject.principal.name, Vec::new(), 0)?),
+        None => (
+            Approval::default(),
+            tally(txn, &subject.principal.name, second_person, Vec::new(), 0)?,
+        ),
     };
     let requires_marks = txn.reads.requires_marks()?;
     // A person's access key lives in tools, where others may reach it.
@@ -174,16 +178,11 @@ pub(super) fn evaluate(
     }
     if lacks_second_person {
         lacks.push("needs a second person".to_owned());
-        let start = if is_allowed { "Another" } else { "another" };
-        // A client hold keeps all but operators out.
-        let who = match (requires_marks, txn.reads.are_clients_held()) {
-            (true, true) => "marked operator",
-            (true, false) => "marked person",
-            (false, true) => "operator",
-            (false, false) => "operator or key administrator",
-        };
-        let place = if subject.account.is_first() { "" } else { " of your account" };
-        helpers.push(format!("{start} {who}{place}"));
+        let mut who = name_second_person(txn, second_person)?;
+        if is_allowed {
+            who[..1].make_ascii_uppercase();
+        }
+        helpers.push(who);
     }
     let next_step = match opened {
         Ok(()) => format!(
@@ -195,6 +194,24 @@ pub(super) fn evaluate(
     };
     approved.hint = Some(format!("because the request {}. {next_step}", lacks.join(", and ")));
     Ok(approved)
+}
+
+fn name_second_person(
+    txn: &mut TxnBuilder<'_>,
+    second_person: SecondPerson,
+) -> Result<String, DecideError> {
+    if second_person == SecondPerson::DomainOperator {
+        return Ok("a marked operator of the first account".to_owned());
+    }
+    // A client hold keeps all but operators out.
+    let who = match (txn.reads.requires_marks()?, txn.reads.are_clients_held()) {
+        (true, true) => "marked operator",
+        (true, false) => "marked person",
+        (false, true) => "operator",
+        (false, false) => "operator or key administrator",
+    };
+    let place = if txn.account().is_first() { "" } else { " of your account" };
+    Ok(format!("another {who}{place}"))
 }
 
 /// The fewest approvals, from `min` on, that allow the request. A binary search keeps a denial cheap.
@@ -307,7 +324,8 @@ pub(crate) fn tally_request(
     }
     let settings = txn.reads.settings()?;
     let opened_ms = open.statement.expires_ms.saturating_sub(lifetime_ms(&settings));
-    tally(txn, &open.statement.requester, consents, opened_ms)
+    let second_person = SecondPerson::of(&open.statement.action, &open.statement.parameters);
+    tally(txn, &open.statement.requester, second_person, consents, opened_ms)
 }
 
 fn lifetime_ms(settings: &Settings) -> u64 {

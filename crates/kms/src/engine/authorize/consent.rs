@@ -5,6 +5,7 @@
 //! and the settings are those of now. The time, the address and the second factor are those of the
 //! original request, so a token from working hours still works at night.
 
+use conclave_audit::parameters::SUCCESSOR;
 use conclave_pki::lineage::Lineage;
 use conclave_proto::{Feature, audit, record};
 
@@ -34,13 +35,31 @@ pub(crate) struct Act<'a> {
     pub(crate) not_before_ms: u64,
 }
 
+/// Who can be the second person of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecondPerson {
+    /// Somebody of the requester's account.
+    Colleague,
+    /// For a successor: a marked operator of the first account.
+    DomainOperator,
+}
+
+impl SecondPerson {
+    /// Of the request with this action and these parameters.
+    pub(crate) fn of(action: &str, parameters: &[audit::Pair]) -> Self {
+        let is_for_successor = action == Action::CreateEnrolmentToken.name()
+            && parameters.iter().any(|pair| pair.name == SUCCESSOR);
+        if is_for_successor { Self::DomainOperator } else { Self::Colleague }
+    }
+}
+
 /// The approvals of a request that count now.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) consents: Vec<record::Consent>,
     /// How many come from the approvers in the access settings.
     pub(crate) of_approvers: u32,
-    /// Whether one comes from a second person of the requester's account.
+    /// Whether one comes from a [`SecondPerson`].
     pub(crate) has_second_person: bool,
     /// Whether the terms require marks, and the requester has none. An approver could then be behind
     /// the request, so the requester does not count as a person.
@@ -127,6 +146,7 @@ pub(crate) fn recheck(
 pub(crate) fn tally(
     txn: &mut TxnBuilder<'_>,
     requester: &str,
+    second_person: SecondPerson,
     consents: Vec<record::Consent>,
     not_before_ms: u64,
 ) -> Result<Tally, Abort> {
@@ -144,11 +164,19 @@ pub(crate) fn tally(
         let act = Act { fields, approvals: APPROVERS_MAX as u32, not_before_ms };
         let Ok(roles) = recheck(txn, &consent, act)? else { continue };
         let is_approver = settings.is_approver(&consent.principal);
-        let is_colleague = (requires_marks || BuiltInRole::has_administrator(&roles))
-            && accounts.account_of_name(&consent.principal) == accounts.account_of_name(requester);
-        if is_approver || is_colleague {
+        let account = accounts.account_of_name(&consent.principal);
+        let is_second_person = match second_person {
+            SecondPerson::Colleague => {
+                (requires_marks || BuiltInRole::has_administrator(&roles))
+                    && account == accounts.account_of_name(requester)
+            }
+            SecondPerson::DomainOperator => {
+                requires_marks && account.is_first() && BuiltInRole::Operator.is_in(&roles)
+            }
+        };
+        if is_approver || is_second_person {
             tally.of_approvers += u32::from(is_approver);
-            tally.has_second_person |= is_colleague && !lacks_first_person;
+            tally.has_second_person |= is_second_person && !lacks_first_person;
             tally.consents.push(consent);
         }
     }

@@ -113,7 +113,9 @@ fn evaluate_with_approvals(
     let needs_second_person = earlier.is_none() && needs_second_person(txn, subject, request)?;
     let mut demand =
         Demand { checks, documents, needs_second_person, approvals_min: 0, state: Vec::new() };
-    if let Some(delegation) = request.operation().delegation(txn)? {
+    if earlier.is_none()
+        && let Some(delegation) = request.operation().delegation(txn)?
+    {
         txn.is_delegated = true;
         demand.needs_second_person |= delegation.needs_second_person;
         demand.approvals_min = subject.settings.info().approval_threshold;
@@ -158,5 +160,5 @@ pub(crate) fn acts_as(txn: &mut TxnBuilder<'_>, arn: &str) -> Result<bool, Decid
 fn passes_hold(subject: &Subject, action: Action) -> bool {
     (subject.account.is_first() || !action.is_about_keys())
         && !subject.is_session
-        && subject.role_names.iter().any(|role| role == BuiltInRole::Operator.name())
+        && BuiltInRole::Operator.is_in(&subject.role_names)
 }

@@ -3,6 +3,9 @@
 use conclave_proto::{record, seal, v1};
 use conclave_seal::approval::Action;
 
+use crate::model::refusal::bounds::truncated;
+use crate::model::refusal::invalid::Invalid;
+
 /// Who must agree to a new credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EnrolmentRule {
@@ -31,9 +34,66 @@ impl EnrolmentRule {
     }
 }
 
+/// A kind of enrolment token that exists only if the terms of the issuing CA name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TokenKind {
+    /// Two people of the first account enrol the operators of an account that they create.
+    FirstOperators,
+    /// One token enrols several machines of a service.
+    Machines,
+    /// The last person of a further account enrols another, with an operator of the first account.
+    Successors,
+}
+
+impl TokenKind {
+    /// All kinds, sorted by name.
+    pub const ALL: [Self; 3] = [Self::FirstOperators, Self::Machines, Self::Successors];
+    /// The only name in terms that withdraw all kinds. An empty list keeps the earlier ones.
+    pub const NONE: &'static str = "none";
+
+    /// The name in requests, approvals and records.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::FirstOperators => "first-operators",
+            Self::Machines => "machines",
+            Self::Successors => "successors",
+        }
+    }
+
+    /// Whether the list of some terms has this kind.
+    pub fn is_in(self, names: &[String]) -> bool {
+        names.iter().any(|name| name == self.name())
+    }
+
+    /// Returns the list as the operators sign it.
+    ///
+    /// # Errors
+    /// If a name is unknown, or stands beside [`Self::NONE`].
+    pub fn parse_list(mut names: Vec<String>) -> Result<Vec<String>, Invalid> {
+        names.sort();
+        names.dedup();
+        let known = Self::ALL.map(Self::name);
+        match names.iter().find(|name| !known.contains(&name.as_str())) {
+            Some(name) if names != [Self::NONE] => {
+                let all = format!("{}, or only {}", known.join(", "), Self::NONE);
+                Err(Invalid::UnknownEnumValue { field: "tokens", value: truncated(name), all })
+            }
+            _ => Ok(names),
+        }
+    }
+}
+
+/// The audit parameter for the keys of people. Their order does not matter to an approver.
+pub fn join_fingerprints(keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
+    let mut fingerprints: Vec<_> = keys.into_iter().map(hex::encode).collect();
+    fingerprints.sort();
+    fingerprints.join(",")
+}
+
 /// The action that operators sign to enable an issuing CA on these terms.
 pub fn enable_ca_action(terms: seal::EnableIssuingCa) -> Action {
     match terms.enrolment.is_empty() {
+        _ if !terms.tokens.is_empty() => Action::EnableIssuingCaWithTokens(terms),
         _ if !terms.people.is_empty() => Action::EnableIssuingCaWithPeople(terms),
         true => Action::EnableIssuingCa(terms),
         false => Action::EnableIssuingCaWithRule(terms),
@@ -53,5 +113,6 @@ pub(crate) fn enrolment_info(enrolment: &record::Enrolment) -> v1::EnrolmentInfo
     v1::EnrolmentInfo {
         creator: enrolment.creator.as_ref().map(info),
         approvers: enrolment.approvers.iter().map(info).collect(),
+        extended_by: enrolment.extended_by.iter().map(info).collect(),
     }
 }

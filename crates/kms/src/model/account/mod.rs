@@ -22,6 +22,8 @@ pub const ACCOUNTS_MAX: usize = 1_000;
 pub const ACCOUNT_PRINCIPALS_MAX: u32 = 1_000;
 /// The limit on the stored roles of a further account, without deleted roles.
 pub const ACCOUNT_ROLES_MAX: u32 = 1_000;
+/// The most operators with which an account begins.
+pub(crate) const OPERATORS_MAX: usize = 8;
 
 /// The owner of a record, or the account of a caller.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -11,7 +11,8 @@ use super::exception::Exception;
 pub enum CertificateRefusal {
     #[error(
         "the certificate {serial} is revoked; get a new one with `conclave pki issue`. For a \
-         client that is no operator or approver, `conclave certificate token --replace` works too"
+         client that is no operator or approver, `conclave certificate token --replace` works too, \
+         but stops its other machines; `--machines 1` keeps them"
     )]
     Revoked { serial: String },
     #[error(
@@ -22,7 +23,8 @@ pub enum CertificateRefusal {
     Unrecorded { serial: String },
     #[error(
         "the certificate {serial} has expired; get a new one with `conclave pki issue`. For a \
-         client that is no operator or approver, `conclave certificate token --replace` works too"
+         client that is no operator or approver, `conclave certificate token --replace` works too, \
+         but stops its other machines; `--machines 1` keeps them"
     )]
     Expired { serial: String },
     #[error(

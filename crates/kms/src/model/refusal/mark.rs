@@ -38,12 +38,12 @@ pub enum MarkRefusal {
     )]
     OutdatedApproval { operator: u8 },
     #[error(
-        "this token makes a person. Ask that person for the fingerprint of their key, and run \
-         `conclave approval approve ID --fingerprint FINGERPRINT`"
+        "this request enrols people. Ask each for the fingerprint of their key, and run \
+         `conclave approval approve ID --fingerprint FINGERPRINT`, with the flag once for each"
     )]
     FingerprintMissing,
     #[error(
-        "the request is not for the key with this fingerprint, so somebody else could get the \
+        "the request is not for exactly the keys with these fingerprints, so somebody else could get the \
          credential; compare again, and otherwise run `conclave approval reject ID`"
     )]
     OtherFingerprint,
@@ -52,13 +52,38 @@ pub enum MarkRefusal {
          --new-key` has made that key"
     )]
     OtherKey,
+    #[error(
+        "the terms of the issuing CA allow no tokens for {kind}; see --tokens in `conclave \
+         certificate ca enable --help`"
+    )]
+    KindNotInTerms { kind: &'static str },
+    #[error("this token cannot enrol machines as {name}, because {cause}")]
+    NotService { name: String, cause: &'static str },
+    #[error("give each operator a fingerprint of their own, or none of them any")]
+    OperatorKeys,
+    #[error(
+        "only a marked operator of a further account can enrol a successor. In the first account, \
+         the share holders approve `conclave principal mark NAME`"
+    )]
+    NoPredecessor,
+    #[error(
+        "{name} is a marked person with a valid certificate, and can approve a token without \
+         --successor. If that certificate is lost, first revoke it or remove the principal"
+    )]
+    NotAlone { name: String },
 }
 
 impl MarkRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
-            Self::NotInTerms | Self::NeedsShares { .. } => Exception::InvalidState,
+            Self::KindNotInTerms { .. }
+            | Self::NotService { .. }
+            | Self::NoPredecessor
+            | Self::NotAlone { .. }
+            | Self::NotInTerms
+            | Self::NeedsShares { .. } => Exception::InvalidState,
             Self::NeedsTwoPerson
+            | Self::OperatorKeys
             | Self::TooFewPeople
             | Self::UnmarkedApprover { .. }
             | Self::FingerprintMissing

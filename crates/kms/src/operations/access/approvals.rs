@@ -7,10 +7,11 @@ use conclave_store::{Kind, RecordId};
 use prost::Message;
 
 use super::name_uses::{self, Receiver};
-use crate::engine::authorize::consent::{Tally, own_consent};
+use crate::engine::authorize::consent::{SecondPerson, Tally, own_consent};
 use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
 use crate::engine::reads::RecordPage;
-use crate::model::access::{BuiltInRole, verify_approval};
+use crate::model::access::{BuiltInRole, join_fingerprints, verify_approval};
+use crate::model::account::OPERATORS_MAX;
 use crate::model::records::ApprovalRecord;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
@@ -48,7 +49,7 @@ impl ListApprovals {
         let after = self.after.as_ref();
         Ok(match self.id {
             Some(id) => RecordPage { records: vec![id], next: None },
-            None if is_approver(txn)? => {
+            None if is_approver(txn)? || is_marked_domain_operator(txn)? => {
                 txn.reads.unguarded_page_of_domain(Kind::Approval, after, SCANNED_MAX)
             }
             None => txn.reads.unguarded_page_of_approvals(after, SCANNED_MAX),
@@ -142,10 +143,20 @@ fn is_for_trusts(open: &ApprovalRecord) -> bool {
 
 /// Whether the caller is an approver, or can be the second person of the request.
 fn may_approve(txn: &mut TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, Abort> {
-    if !is_of_own_account(txn, open)? {
-        return Ok(open.needed > 0 && is_approver(txn)?);
-    }
-    Ok(open.needs_second_person && can_be_second_person(txn)? || is_approver(txn)?)
+    let is_colleague = is_of_own_account(txn, open)?;
+    let is_second_person = open.needs_second_person
+        && match SecondPerson::of(&open.statement.action, &open.statement.parameters) {
+            SecondPerson::Colleague => is_colleague && can_be_second_person(txn)?,
+            SecondPerson::DomainOperator => is_marked_domain_operator(txn)?,
+        };
+    Ok(is_second_person || (is_colleague || open.needed > 0) && is_approver(txn)?)
+}
+
+fn is_marked_domain_operator(txn: &mut TxnBuilder<'_>) -> Result<bool, DecideError> {
+    Ok(txn.account().is_first()
+        && BuiltInRole::Operator.is_in(&txn.entry.roles)
+        && txn.reads.requires_marks()?
+        && can_be_second_person(txn)?)
 }
 
 fn can_be_second_person(txn: &mut TxnBuilder<'_>) -> Result<bool, DecideError> {
@@ -177,11 +188,17 @@ pub(crate) struct Approve {
 impl Approve {
     pub(crate) fn parse(request: v1::ApproveRequest) -> Result<Self, Refusal> {
         check_len("signature", request.signature.len(), 1, SIGNATURE_BYTES_MAX, "")?;
-        check_len("personKeySha256", request.person_key_sha256.len(), 0, 32, " bytes")?;
+        check_len(
+            "personKeySha256",
+            request.person_key_sha256.len(),
+            0,
+            32 * OPERATORS_MAX,
+            " bytes",
+        )?;
         Ok(Self {
             id: parse_id(&request.id)?,
             signature: request.signature,
-            person_key: hex::encode(request.person_key_sha256),
+            person_key: join_fingerprints(request.person_key_sha256.chunks(32)),
         })
     }
 

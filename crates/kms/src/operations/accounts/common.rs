@@ -49,7 +49,7 @@ pub(super) fn require_room_for_quota(
 }
 
 /// Under terms with marks, the operator gets one, so the request needs a second person. The name is
-/// new, and only the offline CA can certify it.
+/// new, and only the offline CA or a token of the same request can certify it.
 pub(super) fn put_operator(
     txn: &mut TxnBuilder<'_>,
     account: Account,

@@ -4,16 +4,16 @@ use conclave_policy::AccountId;
 use conclave_proto::record;
 
 use super::common::{describe_account, describe_operators, put_operator, require_room_for_quota};
-use crate::model::account::ACCOUNTS_MAX;
+use crate::model::account::{ACCOUNTS_MAX, OPERATORS_MAX};
 use crate::model::principal::PrincipalName;
 use crate::model::refusal::account::AccountRefusal;
 use crate::model::refusal::bounds::truncated;
+use crate::operations::certificates::FirstOperators;
 use crate::operations::prelude::*;
 use crate::params::AccountName;
 
 /// With two people, an account can enrol its clients under the rule `two-person`.
 const OPERATORS_MIN: usize = 2;
-const OPERATORS_MAX: usize = 8;
 /// The default quota of a domain has room for the largest number of such accounts.
 const KEYS_MAX_DEFAULT: u32 = 1_000;
 /// The smallest id that the domain chooses. YAML and spreadsheets lose a leading zero.
@@ -24,6 +24,7 @@ pub(crate) struct CreateAccount {
     name: AccountName,
     id: Option<AccountId>,
     operators: Vec<PrincipalName>,
+    tokens: Option<FirstOperators>,
     keys_max: u32,
 }
 
@@ -35,7 +36,7 @@ impl CreateAccount {
             "" => None,
             digits => Some(AccountId::parse(digits).ok_or_else(malformed)?),
         };
-        let mut names = request.operators;
+        let mut names = request.operators.clone();
         let given = names.len();
         names.sort();
         names.dedup();
@@ -44,7 +45,14 @@ impl CreateAccount {
         }
         let operators =
             names.iter().map(|it| name.parse_principal(it)).collect::<Result<_, _>>()?;
-        Ok(Self { name, id, operators, keys_max: request.keys_max.unwrap_or(KEYS_MAX_DEFAULT) })
+        let tokens = FirstOperators::parse(request.operators, request.operator_keys_sha256)?;
+        Ok(Self {
+            name,
+            id,
+            operators,
+            tokens,
+            keys_max: request.keys_max.unwrap_or(KEYS_MAX_DEFAULT),
+        })
     }
 
     fn check(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
@@ -64,6 +72,9 @@ impl CreateAccount {
         }
         if let Some(principal) = self.find_name_with_prefix(txn)? {
             return Err(AccountRefusal::PrefixInUse { name, principal }.into());
+        }
+        if self.tokens.is_some() {
+            FirstOperators::check(txn)?;
         }
         require_room_for_quota(txn, 0, self.keys_max)
     }
@@ -90,6 +101,9 @@ impl Operation for CreateAccount {
     fn describe(&self, audit: &mut AuditFields<'_>) {
         describe_account(audit, &self.name);
         describe_operators(audit, &self.operators);
+        if let Some(tokens) = &self.tokens {
+            tokens.describe(audit);
+        }
         audit.put("KeysMax", &self.keys_max.to_string());
         if let Some(id) = self.id {
             audit.put("RequestedId", id.as_str());
@@ -122,6 +136,9 @@ impl WriteOperation for CreateAccount {
         })?;
         for operator in &self.operators {
             put_operator(txn, Account::Further(id), operator)?;
+        }
+        if let Some(tokens) = &self.tokens {
+            tokens.put_tokens(txn)?;
         }
         txn.add_affected_account(Account::Further(id));
         Ok(WriteOutcome { item_id: id.as_str().into(), ..WriteOutcome::empty(txn.now_ms) })

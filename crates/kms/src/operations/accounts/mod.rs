@@ -1,7 +1,7 @@
 //! The operations with which the first account administers the further accounts.
 //!
-//! None of them makes a credential, or changes an existing principal. So an operator of the first
-//! account needs the CA's key to act within another account.
+//! None of them changes an existing principal, and only CreateAccount makes tokens. So the first
+//! account needs the CA's key to act within an existing account.
 
 mod add_account_operator;
 mod common;

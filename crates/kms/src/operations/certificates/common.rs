@@ -57,11 +57,13 @@ impl ActiveCa {
         })
     }
 
-    /// Issues and records the successor of `present`, whose status the caller has checked.
+    /// Issues and records the successor of `present`, whose status the caller has checked. `lineage` is
+    /// that of `present`, except for a machine that founds its own family.
     pub(super) fn issue_successor(
         &self,
         txn: &mut TxnBuilder<'_>,
         present: &Identity,
+        lineage: &Lineage,
         request: &RenewalRequest,
         holder: Holder,
     ) -> Result<Issued, Abort> {
@@ -72,7 +74,6 @@ impl ActiveCa {
         if lifetime == 0 {
             return Err(CertificateRefusal::NoNodeRenewal.into());
         }
-        let lineage = present.lineage();
         let mut family = read_family(txn, lineage)?;
         for serial in family.forget_expired(txn.now_ms) {
             txn.delete(entry_record_id(&lineage.of_relative(&serial)));
@@ -83,7 +84,10 @@ impl ActiveCa {
         let serial = &next_serial(txn, lineage)?;
         let terms = Terms { serial, now: now_seconds(txn), lifetime };
         let issued = self.signer.renew(present, request, terms)?;
-        family.add(&issued.identity, Some(present));
+        match lineage == present.lineage() {
+            true => family.add(&issued.identity, Some(present)),
+            false => family.add_machine(&issued.identity, present),
+        }
         let Holder { replaced_ms, keeps_previous } = holder;
         family.0.replaced_ms = replaced_ms;
         let entry =

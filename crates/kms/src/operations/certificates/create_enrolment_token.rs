@@ -8,16 +8,19 @@
 //! CA's key, the request and the creator's certificate, so a retry makes the same token again.
 
 use conclave_audit::parameters::LIFETIME_SECONDS;
-use conclave_crypto::{Key, hkdf, sha256};
-use conclave_input::time::DAY_SECS;
-use conclave_pki::issuing::{IssuingKey, Terms};
-use conclave_pki::lineage::Lineage;
+use conclave_crypto::Key;
 use conclave_proto::record;
 
 use super::common::{ActiveCa, own_certificate, read_family, record_issuance};
-use super::token_name::{require_new_name, require_replaceable};
-use super::token_terms::{check_standing, describe_creation};
-use crate::engine::authorize::consent::own_consent;
+use super::first_operators::derive_operator_seed;
+use super::machines::MACHINES_MAX;
+use super::people::require_kind;
+use super::successor::{require_last_person, review_departures};
+use super::token_name::{require_new_name, require_replaceable, require_service};
+use super::token_seed::{LIFETIME_SECONDS_MAX, TokenSeed, with_origin};
+use super::token_terms::{check_standing, describe_creation, is_never_for_one_person, kind_of};
+use crate::engine::request::Delegation;
+use crate::model::access::BuiltInRole;
 use crate::model::certificate_family::{CertificateFamily, CertificateStatus, end_ms};
 use crate::model::principal::{PrincipalName, Roles};
 use crate::model::records::entry_record_id;
@@ -25,22 +28,18 @@ use crate::model::refusal::bounds::{check_len, check_number};
 use crate::operations::access::principals::common::check_roles_exist;
 use crate::operations::prelude::*;
 
-const SEED_LABEL: &[u8] = b"conclave/enrolment-token/v1";
 /// For this long, a retry gets the token again. Afterwards, a stolen certificate of the creator and
 /// a request id from the audit log reveal no token.
 const RETRY_MS: u64 = 15 * 60_000;
 const LIFETIME_SECONDS_DEFAULT: u32 = 3_600;
-const LIFETIME_SECONDS_MAX: u32 = 7 * DAY_SECS;
 
 #[derive(Debug)]
 pub(crate) struct CreateEnrolmentToken {
     name: PrincipalName,
     roles: Roles,
     lifetime_seconds: u32,
-    /// Whether the token is for an existing principal.
-    replaces: bool,
-    /// The fingerprint of the only key that may enrol, as a marked principal. Empty for any key.
-    person_key_sha256: Vec<u8>,
+    /// Only what the request says: no origin, and no state of an existing principal.
+    terms: record::EnrolmentTerms,
 }
 
 impl CreateEnrolmentToken {
@@ -51,19 +50,50 @@ impl CreateEnrolmentToken {
         };
         let number = lifetime_seconds.try_into().unwrap_or(i32::MAX);
         check_number("lifetimeSeconds", number, 1, LIFETIME_SECONDS_MAX)?;
+
+        check_number("machines", request.machines.try_into().unwrap_or(i32::MAX), 0, MACHINES_MAX)?;
         if !request.person_key_sha256.is_empty() {
             check_len("personKeySha256", request.person_key_sha256.len(), 32, 32, " bytes")?;
-            if request.replace {
-                return Err(Refusal::unsupported("A person's token for an existing name"));
-            }
         }
-        Ok(Self {
-            name: PrincipalName::parse(&request.name)?,
-            roles: Roles::parse(&request.roles)?,
-            lifetime_seconds,
-            replaces: request.replace,
+        let roles = Roles::parse(&request.roles)?;
+        if let Some(conflict) = find_conflict(&request) {
+            return Err(Refusal::unsupported(conflict));
+        }
+        let name = PrincipalName::parse(&request.name)?;
+        if request.machines != 0
+            && (!request.person_key_sha256.is_empty() || BuiltInRole::Operator.is_in(roles.names()))
+        {
+            let cause = "an operator or a marked person must be one person";
+            return Err(MarkRefusal::NotService { name: request.name, cause }.into());
+        }
+        let machines = record::Machines {
+            max: request.machines,
+            extends: request.extend,
+            ..Default::default()
+        };
+        let terms = record::EnrolmentTerms {
+            roles: roles.names().to_vec(),
+            replacement: request.replace.then(Default::default),
             person_key_sha256: request.person_key_sha256,
-        })
+            machines: (machines.max != 0).then_some(machines),
+            is_for_successor: request.successor,
+            ..Default::default()
+        };
+        Ok(Self { name, roles, lifetime_seconds, terms })
+    }
+}
+
+fn find_conflict(request: &v1::CreateEnrolmentTokenRequest) -> Option<&'static str> {
+    let is_for_person = !request.person_key_sha256.is_empty();
+    let is_for_machines = request.machines != 0;
+    if is_for_person && request.replace {
+        Some("A person's token for an existing name")
+    } else if request.extend && (request.replace || !is_for_machines) {
+        Some("`extend` with `replace` or without `machines`")
+    } else if request.successor && !is_for_person {
+        Some("A successor's token without the fingerprint of a key")
+    } else {
+        None
     }
 }
 
@@ -73,13 +103,7 @@ impl Operation for CreateEnrolmentToken {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        describe_creation(
-            audit,
-            self.name.as_str(),
-            self.roles.names(),
-            self.replaces,
-            &self.person_key_sha256,
-        );
+        describe_creation(audit, self.name.as_str(), &self.terms);
         audit.put(LIFETIME_SECONDS, &self.lifetime_seconds.to_string());
     }
 
@@ -88,7 +112,11 @@ impl Operation for CreateEnrolmentToken {
     }
 
     fn is_never_for_one_person(&self, _: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
-        Ok(self.replaces || !self.person_key_sha256.is_empty())
+        Ok(is_never_for_one_person(&self.terms))
+    }
+
+    fn delegation(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<Delegation>, DecideError> {
+        if self.terms.is_for_successor { review_departures(txn) } else { Ok(None) }
     }
 
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
@@ -108,48 +136,36 @@ impl Operation for CreateEnrolmentToken {
 
 impl ReadOperation for CreateEnrolmentToken {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let name = self.name.as_str();
-        let creator = own_certificate(txn)?;
+        own_certificate(txn)?;
         let ca = ActiveCa::read(txn)?;
-        let replacement = self.check_name(txn)?;
-
         let mut seed = self.derive_seed(txn)?;
         let attempt = find_attempt(txn, &seed)?;
-        let mut created_ms = txn.now_ms;
-        match attempt {
-            Attempt::First => {}
-            Attempt::Retry { first_ms, .. } => created_ms = first_ms,
-            Attempt::Late => seed = TokenSeed::new(name, Key::generate(txn.entropy)),
-        }
-        let key = IssuingKey::from_secret(hkdf::derive(&seed.secret, &[b"key"]).expose())?;
-        let now = i64::try_from(created_ms / 1000).unwrap_or(i64::MAX);
-        let terms = Terms { serial: &seed.serial, now, lifetime: self.lifetime_seconds };
-        let issued = ca.signer.issue_token(creator.cluster(), name, &key, terms)?;
-
-        if let Attempt::Retry { .. } = attempt {
+        let (key, issued) = if let Attempt::Retry { first_ms, .. } = attempt {
+            let lifetime = match self.is_for_first_operator(txn)? {
+                true => LIFETIME_SECONDS_MAX,
+                false => self.check_name(txn).map(|_| self.lifetime_seconds)?,
+            };
+            let (key, issued) = seed.sign(txn, &ca, first_ms, lifetime)?;
             // The CA may have got another certificate since the first attempt.
             if read_family(txn, &seed.lineage)?.status(&issued.identity) != CertificateStatus::Token
             {
                 return Err(Refusal::Conflict.into());
             }
             txn.add_parameter("RepeatedSerial", issued.identity.serial().to_owned());
+            txn.add_affected_account(txn.reads.unguarded_account_of(self.name.as_str())?);
+            (key, issued)
         } else {
+            let terms = self.check_name(txn)?;
+            if let Attempt::Late = attempt {
+                seed = TokenSeed::new(self.name.as_str(), Key::generate(txn.entropy));
+            }
+            let (key, issued) = seed.sign(txn, &ca, txn.now_ms, self.lifetime_seconds)?;
             let mut family = CertificateFamily::default();
             family.add(&issued.identity, None);
-            let token = record::EnrolmentTerms {
-                roles: self.roles.names().to_vec(),
-                creator: creator.name().to_owned(),
-                creator_serial: creator.serial().to_owned(),
-                ca_key_sha256: sha256(&[ca.signer.chain.public_key()]).to_vec(),
-                enrolled_key_sha256: Vec::new(),
-                circumstances: own_consent(txn)?.circumstances,
-                approvers: std::mem::take(&mut txn.approvers),
-                token_epoch: ca.token_epoch,
-                replacement,
-                person_key_sha256: self.person_key_sha256.clone(),
-            };
-            record_issuance(txn, &family, &issued.identity, Some(token))?;
-        }
+            let terms = with_origin(txn, &ca, terms)?;
+            record_issuance(txn, &family, &issued.identity, Some(terms))?;
+            (key, issued)
+        };
         Ok(Response::CreateEnrolmentToken(v1::CreateEnrolmentTokenResponse {
             key_pem: key.to_pem().expose().to_owned(),
             serial: issued.identity.serial().to_owned(),
@@ -160,54 +176,67 @@ impl ReadOperation for CreateEnrolmentToken {
 }
 
 impl CreateEnrolmentToken {
-    fn check_name(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<record::Replacement>, Abort> {
-        txn.require_own_name(self.name.as_str())?;
-        if self.replaces {
-            return require_replaceable(txn, self.name.as_str(), self.roles.names()).map(Some);
+    /// Returns the terms, with the state of an existing principal.
+    fn check_name(&self, txn: &mut TxnBuilder<'_>) -> Result<record::EnrolmentTerms, Abort> {
+        let name = self.name.as_str();
+        let mut terms = self.terms.clone();
+        txn.require_own_name(name)?;
+        if let Some(kind) = kind_of(&terms) {
+            require_kind(txn, kind)?;
         }
-        if !self.person_key_sha256.is_empty() && !txn.reads.requires_marks()? {
-            return Err(MarkRefusal::NotInTerms.into());
+        if terms.replacement.is_some() {
+            terms.replacement = Some(require_replaceable(txn, name, &terms.roles)?);
+        } else if let Some(machines) = terms.machines.as_mut().filter(|it| it.extends) {
+            machines.service = Some(require_service(txn, name, &terms.roles)?);
+        } else {
+            if !terms.person_key_sha256.is_empty() && !txn.reads.requires_marks()? {
+                return Err(MarkRefusal::NotInTerms.into());
+            }
+            if terms.is_for_successor {
+                require_last_person(txn)?;
+            }
+            if terms.machines.is_some() && txn.reads.any_principal(name)?.is_some() {
+                let cause = "it exists already; omit --role to add machines to it";
+                return Err(MarkRefusal::NotService { name: name.to_owned(), cause }.into());
+            }
+            require_new_name(txn, name)?;
+            check_roles_exist(txn, &self.roles)?;
+            txn.require_room_for_principal()?;
         }
-        require_new_name(txn, self.name.as_str())?;
-        check_roles_exist(txn, &self.roles)?;
-        txn.require_room_for_principal()?;
-        Ok(None)
+        Ok(terms)
+    }
+
+    /// Such a request makes no token, and can only fetch the one that CreateAccount has made.
+    fn is_for_first_operator(&self, txn: &TxnBuilder<'_>) -> Result<bool, DecideError> {
+        Ok(txn.account().is_first()
+            && self.terms.roles == [BuiltInRole::Operator.name()]
+            && kind_of(&self.terms).is_none()
+            && !txn.reads.unguarded_account_of(self.name.as_str())?.is_first())
     }
 
     fn derive_seed(&self, txn: &mut TxnBuilder<'_>) -> Result<TokenSeed, Abort> {
         let name = self.name.as_str();
-        let of_ca = hkdf::extract(SEED_LABEL, &txn.reads.issuing_ca()?.key);
+        let terms = &self.terms;
+        if self.is_for_first_operator(txn)? {
+            return derive_operator_seed(txn, name, &terms.person_key_sha256);
+        }
         let mut request = format!(
             "{} {name} {} {}{}",
             txn.caller.certificate_serial,
             self.lifetime_seconds,
-            self.roles.names().join(","),
-            if self.replaces { " replace" } else { "" }
+            terms.roles.join(","),
+            if terms.replacement.is_some() { " replace" } else { "" }
         );
-        if !self.person_key_sha256.is_empty() {
-            request += &format!(" person {}", hex::encode(&self.person_key_sha256));
+        if !terms.person_key_sha256.is_empty() {
+            request += &format!(" person {}", hex::encode(&terms.person_key_sha256));
         }
-        Ok(TokenSeed::new(
-            name,
-            hkdf::derive(&of_ca, &[&txn.idempotency_key(), request.as_bytes()]),
-        ))
-    }
-}
-
-/// The source of a token's key, with the serial that follows from it.
-struct TokenSeed {
-    secret: Key,
-    serial: [u8; 20],
-    lineage: Lineage,
-}
-
-impl TokenSeed {
-    fn new(name: &str, secret: Key) -> Self {
-        let public = *hkdf::derive(&secret, &[b"serial"]).expose();
-        let [a, b, c, d, e, f, family @ ..] = public;
-        let founder = Lineage::new(&format!("client/{name}"), &hex::encode(family));
-        let serial = founder.next_serial([a, b, c, d, e, f]).expect("a founder has generation 0");
-        Self { secret, serial, lineage: founder.of_relative(&hex::encode(serial)) }
+        if let Some(machines) = &terms.machines {
+            request += &format!(" machines {} {}", machines.max, machines.extends);
+        }
+        if terms.is_for_successor {
+            request += " successor";
+        }
+        TokenSeed::derive(txn, name, &[&txn.idempotency_key(), request.as_bytes()])
     }
 }
 
@@ -237,7 +266,9 @@ fn find_attempt(txn: &mut TxnBuilder<'_>, seed: &TokenSeed) -> Result<Attempt, A
         return Ok(Attempt::Late);
     };
     let first_ms = terms.circumstances.as_ref().map_or(0, |it| it.time_ms);
-    let is_over = entry.not_after_ms.min(first_ms + RETRY_MS) < txn.now_ms;
+    // The token of a first operator is useless without that person's key.
+    let is_over = entry.not_after_ms < txn.now_ms
+        || !terms.is_for_first_operator && first_ms + RETRY_MS < txn.now_ms;
     if is_over || family.is_revoked(&seed.lineage, &entry.serial) {
         return Ok(Attempt::Late);
     }

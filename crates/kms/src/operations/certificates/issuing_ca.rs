@@ -12,12 +12,12 @@ use conclave_proto::seal::{self, SignedApproval};
 use conclave_seal::approval::{self, ApprovalError};
 
 use super::common::now_seconds;
-use super::people::{mark_people, parse_people};
+use super::people::{allow_tokens, mark_people, parse_people};
 use crate::engine::authorize::use_operator_approvals;
 use crate::engine::context::RequestContext;
 use crate::engine::reads::ISSUING_CA;
 use crate::engine::request::{Request, RequestKind};
-use crate::model::access::{EnrolmentRule, enable_ca_action};
+use crate::model::access::{EnrolmentRule, TokenKind, enable_ca_action};
 use crate::model::certificate_family::unix_ms;
 use crate::model::refusal::bounds::{check_len, check_number, truncated};
 use crate::operations::prelude::*;
@@ -87,6 +87,7 @@ impl EnableIssuingCa {
         }
         let terms = seal::EnableIssuingCa {
             people: parse_people(request.people, &request.enrolment)?,
+            tokens: TokenKind::parse_list(request.tokens)?,
             enrolment: request.enrolment,
             certificate_sha256: chain.fingerprint().to_vec(),
             client_lifetime_seconds: request.client_lifetime_seconds,
@@ -108,6 +109,7 @@ impl Operation for EnableIssuingCa {
         for name in &self.terms.people {
             audit.add_resource(format!("principal/{name}"));
         }
+        audit.put_non_empty("Tokens", &self.terms.tokens.join(","));
         if !self.terms.people.is_empty() {
             audit.put(MARKED, "true");
         }
@@ -141,6 +143,7 @@ impl WriteOperation for EnableIssuingCa {
             return Err(CertificateRefusal::CaNotValid.into());
         }
         mark_people(txn, &mut stored, &self.terms.people)?;
+        allow_tokens(txn, &mut stored, &self.terms.tokens)?;
         let action = enable_ca_action(self.terms.clone());
         use_operator_approvals(txn, &mut stored.changed_ms, (&action, &self.approvals), |error| {
             match error {
@@ -278,5 +281,6 @@ fn describe_ca(txn: &mut TxnBuilder<'_>) -> Result<v1::GetIssuingCaResponse, Dec
         enrolment: stored.enrolment,
         offers_enrolment_rule: txn.reads.has(Feature::EnrolmentRule)?,
         requires_marks: stored.marks_since_ms != 0,
+        tokens: stored.tokens,
     })
 }

@@ -5,7 +5,7 @@ use conclave_proto::CertificateState;
 use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 
-use super::token_name::{find_replacement_fault, require_new_name};
+use super::token_name::{find_principal_fault, is_for_new_name, require_new_name};
 use super::token_terms::{TokenFault, check_standing, enrolment_of};
 use crate::engine::authorize::deny_outside_first_account;
 use crate::engine::context::RequestContext;
@@ -127,6 +127,8 @@ fn describe_entry(
         enrolment: Some(enrolment_info(&enrolment_of(terms))),
         cause: cause.to_owned(),
         replaces: terms.replacement.is_some(),
+        machines: terms.machines.as_ref().map_or(0, |it| it.max),
+        machines_enrolled: terms.machines.as_ref().map_or(0, |it| it.enrolled.len() as u32),
     });
     Ok(v1::CertificateInfo {
         descends_from_token: token.is_none() && family.began_with_token(),
@@ -153,10 +155,10 @@ fn find_fault(
     terms: &record::EnrolmentTerms,
 ) -> Result<Option<TokenFault>, DecideError> {
     let mut check = || {
-        if terms.replacement.is_none() {
+        if is_for_new_name(terms) {
             require_new_name(txn, &entry.name)?;
         }
-        let of_name = find_replacement_fault(txn, &entry.name, terms)?;
+        let of_name = find_principal_fault(txn, &entry.name, terms)?;
         Ok(of_name.or(check_standing(txn, entry, terms)?.err()))
     };
     match check() {

@@ -4,21 +4,27 @@
 mod common;
 mod create_enrolment_token;
 mod enrol_client;
+mod first_operators;
 mod inventory;
 mod issuing_ca;
 mod list_certificates;
+mod machines;
 mod people;
 mod renew_certificate;
 mod revoke_certificate;
+mod successor;
 mod token_name;
+mod token_seed;
 mod token_terms;
 
 pub(crate) use create_enrolment_token::CreateEnrolmentToken;
 pub(crate) use enrol_client::EnrolClient;
+pub(crate) use first_operators::FirstOperators;
 pub use inventory::{certificate_status, find_expiring_certificates, find_principal_refusal};
 pub use issuing_ca::read_issuing_ca;
 pub(crate) use issuing_ca::{CreateIssuingCa, EnableIssuingCa, GetIssuingCa, RetireIssuingCa};
 pub(crate) use list_certificates::ListCertificates;
 pub use list_certificates::read_certificates;
+pub use machines::{MACHINES_MAX, comes_from_token};
 pub(crate) use renew_certificate::RenewCertificate;
 pub(crate) use revoke_certificate::RevokeCertificate;

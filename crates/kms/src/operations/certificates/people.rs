@@ -3,7 +3,7 @@
 
 use conclave_proto::record;
 
-use crate::model::access::{BuiltInRole, EnrolmentRule};
+use crate::model::access::{BuiltInRole, EnrolmentRule, TokenKind};
 use crate::model::principal::PrincipalName;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
@@ -58,4 +58,29 @@ pub(super) fn mark_people(
     }
     ca.marks_since_ms = txn.now_ms;
     Ok(())
+}
+
+/// Replaces the further kinds of tokens. Without marks, a machine could be a second person.
+pub(super) fn allow_tokens(
+    txn: &mut TxnBuilder<'_>,
+    ca: &mut record::IssuingCa,
+    kinds: &[String],
+) -> Result<(), Abort> {
+    if kinds.is_empty() {
+        return Ok(());
+    }
+    txn.require(Feature::TokenKinds)?;
+    if ca.marks_since_ms == 0 {
+        return Err(MarkRefusal::NotInTerms.into());
+    }
+    ca.tokens = kinds.iter().filter(|kind| *kind != TokenKind::NONE).cloned().collect();
+    Ok(())
+}
+
+pub(super) fn require_kind(txn: &mut TxnBuilder<'_>, kind: TokenKind) -> Result<(), Abort> {
+    txn.require(Feature::TokenKinds)?;
+    match kind.is_in(&txn.reads.issuing_ca()?.tokens) {
+        true => Ok(()),
+        false => Err(MarkRefusal::KindNotInTerms { kind: kind.name() }.into()),
+    }
 }

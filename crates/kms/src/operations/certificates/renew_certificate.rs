@@ -75,7 +75,13 @@ impl ReadOperation for RenewCertificate {
         let replaced_ms =
             if self.own.is_some() { 0 } else { txn.reads.replaced_ms(present.name())? };
         let holder = Holder { replaced_ms, keeps_previous: self.keeps_previous };
-        let issued = ActiveCa::read(txn)?.issue_successor(txn, present, &self.request, holder)?;
+        let issued = ActiveCa::read(txn)?.issue_successor(
+            txn,
+            present,
+            present.lineage(),
+            &self.request,
+            holder,
+        )?;
         Ok(Response::RenewCertificate(v1::RenewCertificateResponse {
             serial: issued.identity.serial().to_owned(),
             not_after_ms: end_ms(&issued.identity),

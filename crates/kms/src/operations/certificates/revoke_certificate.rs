@@ -172,6 +172,18 @@ impl ReadOperation for RevokeCertificate {
             IdentityKind::Client => self.delete_access_keys(txn, &family, keeps_previous)?,
             IdentityKind::Node => Default::default(),
         };
+        let machines = entry.iter().flat_map(|it| &it.token).flat_map(|it| &it.machines);
+        let machine_serials =
+            machines.flat_map(|it| &it.enrolled).map(|it| it.serial.clone()).collect();
+        let is_known = entry.as_ref().is_some_and(|it| it.not_after_ms != 0)
+            || family.members().iter().any(|it| it.not_after_ms != 0);
+        if !owner.is_first()
+            && is_known
+            && !family.is_revoked(&self.lineage, serial)
+            && let Some(principal) = txn.reads.any_principal(name)?
+        {
+            txn.record_departure(&principal)?;
+        }
         let not_after_ms = entry.map_or(0, |entry| entry.not_after_ms);
         let members = family.members().iter().map(|member| member.serial.clone());
         let mut leaked: Vec<_> =
@@ -188,6 +200,7 @@ impl ReadOperation for RevokeCertificate {
             deleted_access_keys,
             older_access_keys,
             unconfirmed_nodes: Vec::new(),
+            machine_serials,
         }))
     }
 }

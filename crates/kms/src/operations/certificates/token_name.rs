@@ -1,9 +1,10 @@
 //! The name of an enrolment token: either a new name, or that of a principal whose credentials the
-//! token replaces.
+//! token replaces or adds to.
 
 use conclave_audit::parameters::REPLACES;
 use conclave_proto::record;
 
+use super::successor::find_colleague;
 use super::token_terms::TokenFault;
 use crate::engine::authorize::APPROVALS_MAX;
 use crate::model::access::BuiltInRole;
@@ -39,36 +40,78 @@ pub(super) fn require_replaceable(
     roles: &[String],
 ) -> Result<record::Replacement, Abort> {
     txn.require(Feature::ReplacementTokens)?;
-    let refuse = |cause| CertificateRefusal::NotReplaceable { name: name.to_owned(), cause }.into();
+    let state = read_service(txn, name, roles)?;
+    Ok(state
+        .map_err(|cause| CertificateRefusal::NotReplaceable { name: name.to_owned(), cause })?)
+}
+
+/// The same for a token that adds machines to `name`.
+pub(super) fn require_service(
+    txn: &mut TxnBuilder<'_>,
+    name: &str,
+    roles: &[String],
+) -> Result<record::Replacement, Abort> {
+    let state = read_service(txn, name, roles)?;
+    Ok(state.map_err(|cause| MarkRefusal::NotService { name: name.to_owned(), cause })?)
+}
+
+fn read_service(
+    txn: &mut TxnBuilder<'_>,
+    name: &str,
+    roles: &[String],
+) -> Result<Result<record::Replacement, &'static str>, Abort> {
     if txn.reads.unguarded_is_removed(name)? {
-        return Err(refuse("the principal was removed"));
+        return Ok(Err("the principal was removed"));
     }
     let principal = find_principal(txn, name)?;
-    if is_operator(txn, &principal) {
-        Err(refuse("it is an operator; use `conclave pki issue`"))
+    Ok(if is_operator(txn, &principal) {
+        Err("it is an operator; use `conclave pki issue`")
     } else if txn.reads.settings()?.is_approver(name) {
-        Err(refuse("it is an approver; use `conclave pki issue`"))
+        Err("it is an approver; use `conclave pki issue`")
     } else if principal.marked {
-        Err(refuse("it is a marked person; enrol a new name, or use `conclave pki issue`"))
+        Err("it is a marked person; enrol a new name, or use `conclave pki issue`")
     } else if principal.roles != roles {
-        Err(refuse("its roles differ from those of the token"))
+        Err("its roles differ from those of the token")
     } else {
         Ok(record::Replacement {
             replaced_ms: principal.replaced_ms,
             rights_version: principal.rights_version,
         })
-    }
+    })
 }
 
-/// Checks the name of an unused token again, if the token replaces a principal's credentials.
-pub(super) fn find_replacement_fault(
+/// Whether the next use of an open token creates its principal.
+pub(super) fn is_for_new_name(terms: &record::EnrolmentTerms) -> bool {
+    expected_state(terms).is_none() && !terms.is_for_first_operator
+}
+
+fn expected_state(terms: &record::EnrolmentTerms) -> Option<record::Replacement> {
+    terms.machines.as_ref().and_then(|it| it.service).or(terms.replacement)
+}
+
+/// Checks the principal of an open token again, or for a successor the creator's colleagues.
+pub(super) fn find_principal_fault(
     txn: &mut TxnBuilder<'_>,
     name: &str,
     terms: &record::EnrolmentTerms,
 ) -> Result<Option<TokenFault>, Abort> {
-    let Some(earlier) = &terms.replacement else { return Ok(None) };
+    if terms.is_for_successor {
+        let colleague = find_colleague(txn, &terms.creator)?;
+        return Ok(colleague.map(|_| {
+            TokenFault::Suspended("its creator is no longer the last person of the account")
+        }));
+    }
+    if is_for_new_name(terms) {
+        return Ok(None);
+    }
     let Some(principal) = txn.reads.any_principal(name)? else {
         return Ok(Some(TokenFault::Ended("its principal was removed")));
+    };
+    let Some(earlier) = expected_state(terms) else {
+        let is_untouched = principal.marked && principal.to_stored().mark_changed_ms == 0;
+        return Ok(
+            (!is_untouched).then_some(TokenFault::Ended("the mark of its principal has changed"))
+        );
     };
     Ok(if principal.replaced_ms != earlier.replaced_ms {
         Some(TokenFault::Ended("another token has replaced the credentials of its principal"))

@@ -1,13 +1,13 @@
 //! Whether an enrolment token still stands. A token is no better than its creator and its approvers
 //! are at the time of its use.
 
-use conclave_audit::parameters::{PERSON_KEY, REPLACES, ROLES};
+use conclave_audit::parameters::{EXTENDS, MACHINES, PERSON_KEY, REPLACES, ROLES, SUCCESSOR};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::record;
 
-use crate::engine::authorize::consent::{Act, Lapse, recheck, tally};
-use crate::model::access::{APPROVERS_MAX, EnrolmentRule};
+use crate::engine::authorize::consent::{Act, Lapse, SecondPerson, recheck, tally};
+use crate::model::access::{APPROVERS_MAX, EnrolmentRule, TokenKind};
 use crate::model::certificate_family::BACKDATED_MS;
 use crate::operations::prelude::*;
 
@@ -28,15 +28,14 @@ impl From<TokenFault> for CertificateRefusal {
     }
 }
 
-/// Describes the creation of a token. The token creates a principal, one that `replaces` also
+/// Describes the creation of a token. The token creates a principal, a replacement also
 /// revokes certificates, and a person's gives a mark, so the rules for these actions apply too.
 pub(super) fn describe_creation(
     audit: &mut AuditFields<'_>,
     name: &str,
-    roles: &[String],
-    replaces: bool,
-    person_key_sha256: &[u8],
+    terms: &record::EnrolmentTerms,
 ) {
+    let record::EnrolmentTerms { roles, person_key_sha256, .. } = terms;
     audit.add_principal(name);
     audit.require_action(Action::CreatePrincipal.policy_name(), Target::Principal(name.to_owned()));
     audit.put(ROLES, &roles.join(","));
@@ -47,11 +46,34 @@ pub(super) fn describe_creation(
         );
         audit.put(PERSON_KEY, &hex::encode(person_key_sha256));
     }
-    if replaces {
+    if terms.is_for_successor {
+        audit.put(SUCCESSOR, "true");
+    }
+    if let Some(machines) = &terms.machines {
+        audit.put(MACHINES, &machines.max.to_string());
+        if machines.extends {
+            audit.put(EXTENDS, "true");
+        }
+    }
+    if terms.replacement.is_some() {
         let target = Target::Principal(name.to_owned());
         audit.require_action(Action::RevokeCertificate.policy_name(), target);
         audit.put(REPLACES, "true");
     }
+}
+
+/// `None` for a token that every issuing CA makes.
+pub(super) fn kind_of(terms: &record::EnrolmentTerms) -> Option<TokenKind> {
+    TokenKind::ALL.into_iter().find(|kind| match kind {
+        TokenKind::FirstOperators => terms.is_for_first_operator,
+        TokenKind::Machines => terms.machines.is_some(),
+        TokenKind::Successors => terms.is_for_successor,
+    })
+}
+
+/// Whether the token needs a second person under either rule for enrolment.
+pub(super) fn is_never_for_one_person(terms: &record::EnrolmentTerms) -> bool {
+    terms.replacement.is_some() || terms.machines.is_some() || !terms.person_key_sha256.is_empty()
 }
 
 /// The number of approvals that count for the token of `entry`, or why it does not enrol.
@@ -61,7 +83,9 @@ pub(super) fn check_standing(
     terms: &record::EnrolmentTerms,
 ) -> Result<Result<u32, TokenFault>, Abort> {
     let accounts = txn.reads.unguarded_accounts()?;
-    if accounts.account_of_name(&entry.name) != accounts.account_of_name(&terms.creator) {
+    if !terms.is_for_first_operator
+        && accounts.account_of_name(&entry.name) != accounts.account_of_name(&terms.creator)
+    {
         return Ok(Err(TokenFault::Ended("its name now belongs to another account")));
     }
     let ca = txn.reads.issuing_ca()?;
@@ -69,16 +93,16 @@ pub(super) fn check_standing(
         return Ok(Err(TokenFault::Ended(cause)));
     }
     let not_before_ms = entry.not_before_ms + BACKDATED_MS;
-    let approved = tally(txn, &terms.creator, terms.approvers.clone(), not_before_ms)?;
+    let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
+    describe_creation(&mut fields, &entry.name, terms);
+    let second_person = SecondPerson::of(fields.action().name(), &fields.parameters);
+    let approved =
+        tally(txn, &terms.creator, second_person, terms.approvers.clone(), not_before_ms)?;
     // Version 0.3 has stored no approvers, and has checked their number itself.
     let is_recorded = terms.circumstances.is_some();
     let approvals = if is_recorded { approved.for_policies() } else { APPROVERS_MAX as u32 };
-    let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
-    let replaces = terms.replacement.is_some();
-    describe_creation(&mut fields, &entry.name, &terms.roles, replaces, &terms.person_key_sha256);
-    let needs_second_person = replaces
-        || !terms.person_key_sha256.is_empty()
-        || ca.enrolment == EnrolmentRule::TwoPerson.name();
+    let needs_second_person =
+        is_never_for_one_person(terms) || ca.enrolment == EnrolmentRule::TwoPerson.name();
     let fault = match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
         Err(Lapse::PrincipalRemoved) => TokenFault::Ended("its creator was removed"),
         Err(Lapse::CertificateRevoked) => {
@@ -96,6 +120,9 @@ pub(super) fn check_standing(
         Ok(_) if needs_second_person && !approved.has_second_person => {
             TokenFault::Suspended("the approval of its second person no longer counts")
         }
+        Ok(_) if kind_of(terms).is_some_and(|kind| !kind.is_in(&ca.tokens)) => {
+            TokenFault::Suspended("the terms of the issuing CA no longer allow its kind")
+        }
         Ok(_) => return Ok(Ok(approvals)),
     };
     Ok(Err(fault))
@@ -108,6 +135,7 @@ pub(super) fn enrolment_of(terms: &record::EnrolmentTerms) -> record::Enrolment 
         creator: Some(plain(creator(terms))),
         approvers: terms.approvers.iter().cloned().map(plain).collect(),
         is_bound: !terms.person_key_sha256.is_empty(),
+        extended_by: Vec::new(),
     }
 }
 

@@ -28,7 +28,13 @@ const NOT_FOUND: &str = "NotFoundException";
 /// The request for an account with the operators `NAME.olga` and `NAME.ben`.
 pub(crate) fn new_account(name: &str, id: &str) -> v1::CreateAccountRequest {
     let operators = vec![format!("{name}.olga"), format!("{name}.ben")];
-    v1::CreateAccountRequest { name: name.into(), id: id.into(), operators, keys_max: Some(50) }
+    v1::CreateAccountRequest {
+        name: name.into(),
+        id: id.into(),
+        operators,
+        keys_max: Some(50),
+        ..Default::default()
+    }
 }
 
 /// Creates an account that also has the principals of the first account, with its prefix.

@@ -23,7 +23,7 @@ fn golden_certificate_records() {
         is_token: true,
     };
     check(
-        &record::CertificateFamily { members: vec![member], replaced_ms: 0 },
+        &record::CertificateFamily { members: vec![member], replaced_ms: 0, ..Default::default() },
         "0a110a023062120230611a0103200428053001",
     );
     let token = record::EnrolmentTerms {

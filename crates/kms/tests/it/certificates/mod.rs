@@ -10,6 +10,7 @@ mod refused;
 mod renewal;
 mod replacement;
 mod revocation;
+mod token_kinds;
 mod token_lapse;
 mod two_people;
 
@@ -156,6 +157,15 @@ impl Service {
 
     /// The signed terms for the present CA that mark these people, whose names must be sorted.
     pub(crate) fn terms_with_people(&mut self, names: &[&str]) -> v1::EnableIssuingCaRequest {
+        self.terms_with_tokens(names, &[])
+    }
+
+    pub(crate) fn terms_with_tokens(
+        &mut self,
+        names: &[&str],
+        kinds: &[&str],
+    ) -> v1::EnableIssuingCaRequest {
+        let tokens = crate::replication::world::strings(kinds);
         self.now_ms += 1_000;
         let ca: v1::GetIssuingCaResponse = self.call("aud", v1::GetIssuingCaRequest {}).response();
         let request = self.enabling_with_rule(&ca.chain_pem, 0, "two-person");
@@ -166,9 +176,11 @@ impl Service {
             node_lifetime_seconds: 0,
             enrolment: request.enrolment.clone(),
             people: people.clone(),
+            tokens: tokens.clone(),
         };
         v1::EnableIssuingCaRequest {
             people,
+            tokens,
             approvals: self.operator_approvals(&enable_ca_action(terms)),
             ..request
         }

@@ -76,6 +76,7 @@ fn three_teams() -> Service {
             id: team.id.to_owned(),
             operators: vec![team.name("olga"), team.name("otto")],
             keys_max: Some(6),
+            ..Default::default()
         };
         service.must("olga", request);
     }

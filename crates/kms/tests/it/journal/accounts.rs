@@ -14,8 +14,13 @@ fn with_accounts() -> Service {
 /// Creates the account `pay`, in which `pay.kim` manages and uses keys.
 fn create_account(service: &mut Service, id: &str) {
     let operators = vec!["pay.a".to_owned(), "pay.b".to_owned()];
-    let request =
-        v1::CreateAccountRequest { name: "pay".into(), id: id.into(), operators, keys_max: None };
+    let request = v1::CreateAccountRequest {
+        name: "pay".into(),
+        id: id.into(),
+        operators,
+        keys_max: None,
+        ..Default::default()
+    };
     service.must("olga", request);
     add_user(service, "pay.a", "pay.kim");
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use conclave_crypto::{Entropy, SeededEntropy};
-use conclave_kms::access::built_in_role;
+use conclave_kms::access::{TokenKind, built_in_role};
 use conclave_kms::{Caller, Request};
 use conclave_pki::create_request;
 use conclave_proto::{Feature, v1};
@@ -24,6 +24,7 @@ const SEQUENCES: u64 = 24;
 const STEPS: usize = 60;
 const SUBJECT: &str = "pod:a";
 const FINGERPRINT: [u8; 32] = [7; 32];
+const OPERATOR_KEYS: [[u8; 32]; 2] = [FINGERPRINT, [8; 32]];
 
 #[test]
 fn one_person_gets_no_second_voice_from_a_service_or_a_subject() {
@@ -86,7 +87,8 @@ impl Search {
             service.call_with(&identity(&token.chain_pem), enrolment).response();
         let people: &[&str] =
             if has_marks { &["aud", "olga", "team.ben", "team.olga"] } else { &[] };
-        let terms = service.terms_with_people(people);
+        let kinds = TokenKind::ALL.map(TokenKind::name);
+        let terms = service.terms_with_tokens(people, if has_marks { &kinds } else { &[] });
         service.must("olga", terms);
         if has_marks {
             service.set_trust_terms("two-person", &[], "").reply.unwrap();
@@ -132,7 +134,7 @@ impl Search {
         let position = self.below(3);
         let own = self.signers[position].certificate.name().to_owned();
         let new = format!("{}new", self.prefix);
-        let choice = self.below(16);
+        let choice = self.below(20);
         let request = match choice {
             0..=2 => set_roles(&own, &["operator", "key-administrator"]).try_into(),
             3 => set_mark(&own, false).try_into(),
@@ -165,6 +167,25 @@ impl Search {
                 approvals: Vec::new(),
             }
             .try_into(),
+            15 => v1::CreateEnrolmentTokenRequest { machines: 2, ..token_request(&new) }.try_into(),
+            16 => v1::CreateEnrolmentTokenRequest {
+                machines: 2,
+                extend: true,
+                ..token_request(&format!("{}uma", self.prefix))
+            }
+            .try_into(),
+            // No colleague has ever used a certificate, so the person is the last one.
+            17 => v1::CreateEnrolmentTokenRequest {
+                person_key_sha256: FINGERPRINT.into(),
+                successor: true,
+                ..token_request(&new)
+            }
+            .try_into(),
+            18 => v1::CreateAccountRequest {
+                operator_keys_sha256: OPERATOR_KEYS.map(Vec::from).into(),
+                ..new_account("shop", "")
+            }
+            .try_into(),
             _ => v1::RequestRoleRequest {
                 role: "key-importer".to_owned(),
                 duration_seconds: 60,
@@ -194,7 +215,7 @@ impl Search {
                 .show_approval(signer.certificate.name(), id)
                 .or_else(|| self.service.show_approval(requester, id));
             let signed = signer.sign(&open.unwrap());
-            for person_key_sha256 in [Vec::new(), FINGERPRINT.into()] {
+            for person_key_sha256 in [Vec::new(), FINGERPRINT.into(), OPERATOR_KEYS.concat()] {
                 self.send(
                     credential,
                     &v1::ApproveRequest { person_key_sha256, ..signed.clone() }.try_into().unwrap(),

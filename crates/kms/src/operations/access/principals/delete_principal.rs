@@ -38,7 +38,8 @@ impl WriteOperation for DeletePrincipal {
         if name == txn.caller.principal && !is_last_in_account(txn) {
             return Err(Refusal::OwnPrincipal { principal: name.to_owned() }.into());
         }
-        find_principal(txn, name)?;
+        let principal = find_principal(txn, name)?;
+        txn.record_departure(&principal)?;
         for approval in txn.reads.approvals_of(name, APPROVALS_MAX) {
             txn.delete(approval);
         }

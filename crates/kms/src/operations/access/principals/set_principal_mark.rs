@@ -81,6 +81,9 @@ impl WriteOperation for SetPrincipalMark {
                 }
             })?;
         }
+        if !self.marked {
+            txn.record_departure(&principal)?;
+        }
         let mut stored = principal.to_stored();
         stored.marked = self.marked;
         stored.mark_changed_ms = changed_ms.max(txn.now_ms);

@@ -1,7 +1,9 @@
 //! Fetches approval requests, and checks them before a person signs.
 
+mod consequences;
+
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
-use conclave_audit::parameters::{PERSON_KEY, REPLACES, TRUSTS_SHA256};
+use conclave_audit::parameters::{DEPARTURES_SHA256, PERSON_KEY, TRUSTS_SHA256};
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_kms::Action;
@@ -103,6 +105,11 @@ impl OpenRequest {
         found.map(|pair| pair.name.as_str())
     }
 
+    /// The documents that [`Self::consequences`] does not put into words.
+    pub fn policies(&self) -> impl Iterator<Item = &String> {
+        self.info.documents.iter().filter(|it| self.parameter_of(it) != Some(DEPARTURES_SHA256))
+    }
+
     /// The bytes that an approver signs.
     pub fn message(&self) -> Vec<u8> {
         approval_message(&self.info.statement)
@@ -113,77 +120,28 @@ impl OpenRequest {
         self.statement.action == Action::CreateEnrolmentToken.name()
     }
 
-    /// Whether the request is for a token that is bound to the key of a person.
+    /// Whether the request is for tokens that are bound to the keys of people.
     pub fn is_for_person(&self) -> bool {
         self.person_key().is_some()
     }
 
-    /// The fingerprint of that key, in hexadecimal.
+    /// The fingerprints of these keys, as `join_fingerprints` writes them.
     pub fn person_key(&self) -> Option<&str> {
+        self.parameter(PERSON_KEY)
+    }
+
+    /// The value of a signed parameter.
+    pub fn parameter(&self, name: &str) -> Option<&str> {
         self.statement
             .parameters
             .iter()
-            .find(|pair| pair.name == PERSON_KEY)
+            .find(|pair| pair.name == name)
             .map(|pair| pair.value.as_str())
     }
 
     /// Whether the request gives somebody the rights of a name: it is for a token, or for a trusted role.
     pub fn has_name_uses(&self) -> bool {
-        self.is_for_token()
-            || self.statement.parameters.iter().any(|pair| pair.name == TRUSTS_SHA256)
-    }
-
-    /// What an approval would allow besides the signed parts, one sentence in each line.
-    pub fn consequences(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        if self.info.needs_second_person {
-            let who = if self.info.requires_marks {
-                "marked person of the account"
-            } else {
-                "operator or key administrator"
-            };
-            lines.push(format!("One approval must come from another {who}."));
-        }
-        let marking = [Action::SetPrincipalMark, Action::CreateAccount, Action::AddAccountOperator]
-            .map(Action::name);
-        if self.info.needs_second_person && marking.contains(&self.statement.action.as_str()) {
-            lines.push("Each named principal gets the mark of a person. Approve only if you know that person, and that nobody else gets its certificates.".to_owned());
-        }
-        if !self.has_name_uses() {
-            return lines;
-        }
-        let requester = &self.statement.requester;
-        lines.push(match self.statement.parameters.iter().any(|pair| pair.name == REPLACES) {
-            _ if !self.is_for_token() => format!(
-                "Whoever controls a subject in {TRUSTS_SHA256} gets all rights of this role. A final * stands for any rest."
-            ),
-            false if self.is_for_person() => format!(
-                "The holder of the key {PERSON_KEY} becomes a marked person. Ask that person for the fingerprint yourself, and approve at the command line with --fingerprint."
-            ),
-            true => format!(
-                "{requester} gets the token, and so can act as this EXISTING principal. Its use revokes the principal's other certificates and access keys."
-            ),
-            false => format!(
-                "{requester} gets the token, and so can act as the new principal. An operator can change its roles later."
-            ),
-        });
-        lines.push(
-            match self.name_uses.as_deref() {
-                None => "The grants and key policies that already have this name are not shown.",
-                Some([]) => "No grant and no key policy in this account has this name.",
-                Some(_) => {
-                    "These grants and key policies in this account already have this name, and add to its rights:"
-                }
-            }
-            .to_owned(),
-        );
-        for NameUse { key_arn, place, detail } in self.name_uses.iter().flatten() {
-            lines.push(format!("  {key_arn}, {place}: {detail}"));
-        }
-        if self.name_uses.is_some() {
-            lines.push("The keys of other accounts were not read. Their grants and policies count only with a role that names that account.".to_owned());
-        }
-        lines
+        self.is_for_token() || self.parameter(TRUSTS_SHA256).is_some()
     }
 
     /// A request has a resource once for each action that it needs there.
@@ -222,7 +180,7 @@ impl OpenRequest {
         {
             for Pair { name, value } in pairs {
                 // An approver who could copy the fingerprint would not ask for it.
-                let is_to_confirm = self.is_for_token() && name == PERSON_KEY;
+                let is_to_confirm = label == "parameter" && name == PERSON_KEY;
                 let value = if is_to_confirm { "(compared with --fingerprint)" } else { value };
                 fields.push((label, format!("{name}={value}")));
             }
@@ -239,11 +197,11 @@ impl OpenRequest {
         for line in self.consequences() {
             text += &format!("{}\n", escaped(&line));
         }
-        for document in &info.documents {
+        for document in self.policies() {
             let name = escaped(self.parameter_of(document).unwrap_or_default());
             text += &format!("document of {name}:\n{}", indented(&canonical(document)));
         }
-        if !info.documents.is_empty() {
+        if self.policies().next().is_some() {
             let (action, requester) = (escaped(&statement.action), escaped(&statement.requester));
             text += &format!(
                 "End of {action} by {requester}: {} lines. Read all lines.\n",
