@@ -147,6 +147,7 @@ define_actions! {
     ConfirmIssuerKeys: Routine;
     ListIssuers: Reads;
     AddTrust: ChangesRights;
+    RequestTrustPlan: ChangesRights;
     RemoveTrust: ChangesRights;
     AssumeRoleWithWebIdentity: Authenticates;
     GetResidencyRules: Reads;

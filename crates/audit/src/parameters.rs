@@ -80,6 +80,12 @@ pub const KEYS_URL: &str = "KeysUrl";
 pub const TRUST_RULE: &str = "TrustRule";
 /// In an approval request: the hash of the document with the subjects that get a role's rights.
 pub const TRUSTS_SHA256: &str = "TrustsSha256";
+/// In the approval request for a plan: the hash of the document with its steps.
+pub const PLAN_SHA256: &str = "PlanSha256";
+/// The id of the approval request of a plan, in the entry with its signatures and in each step.
+pub const PLAN: &str = "Plan";
+/// The number of approvals that the policies have seen for a step of a plan.
+pub const PLAN_APPROVALS: &str = "PlanApprovals";
 
 /// The parameter with the [`Step`].
 const STEP: &str = "step";

@@ -105,7 +105,7 @@ pub mod identity {
     pub use crate::model::identity::key_source::KeySource;
     pub use crate::model::identity::session::{Session, is_own_grant};
     pub use crate::model::identity::token::{TOKEN_BYTES_MAX, TokenError, VerifiedToken};
-    pub use crate::model::identity::trust::check_trust;
+    pub use crate::model::identity::trust::{TRUSTS_MAX, check_trust};
     pub use crate::model::identity::trust_terms::{TrustRule, TrustTerms};
     pub use crate::model::identity::widening::IdentityChange;
     pub use crate::model::refusal::identity::IdentityRefusal;

@@ -123,6 +123,7 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:EndIssuerSessions",
     "conclave:ListIssuers",
     "conclave:AddTrust",
+    "conclave:RequestTrustPlan",
     "conclave:RemoveTrust",
     "conclave:GetResidencyRules",
     "conclave:PutResidencyRules",

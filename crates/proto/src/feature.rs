@@ -101,6 +101,8 @@ define_features! {
     TrustTerms: 20, "a rule for the trusts of an issuer";
     /// Tokens for machines, first operators and successors. An older node would take them for ordinary tokens.
     TokenKinds: 21, "a token for several machines, a first operator or a successor";
+    /// One approval covers several steps. An older node would forget which of them are used up.
+    TrustPlans: 22, "a plan with trusts";
 }
 
 impl Feature {

@@ -31,6 +31,8 @@ pub struct Manifest {
     pub kinds: Kinds,
     pub settings: Option<Arc<Settings>>,
     pub roles: BTreeMap<String, Arc<Role>>,
+    /// By role. A role whose table lacks `trusts` keeps those that it has.
+    pub trusts: BTreeMap<String, Vec<v1::TrustInfo>>,
     pub principals: BTreeMap<String, PrincipalTable>,
     /// By the identifying alias, with `alias/`.
     pub keys: BTreeMap<String, KeyTable>,

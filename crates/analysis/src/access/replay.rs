@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::action::AuditAction;
 use conclave_audit::aliases::AliasHistory;
+use conclave_audit::parameters::{PLAN_APPROVALS, parameter};
 use conclave_kms::access::MEMBER_REGION;
 use conclave_policy::{ConditionKey, Context};
 use conclave_proto::audit::{AccessCheck, Entry, Outcome};
@@ -261,7 +262,7 @@ fn with_check<T>(entry: &Entry, past: &AccessCheck, decide: impl FnOnce(&Check<'
         entry,
         action: &past.action,
         resource: &past.resource,
-        approvals: entry.approval.as_ref().map_or(0, |approval| approval.signatures.len() as u32),
+        approvals: count_approvals(entry),
         mfa_age_seconds: recorded(ConditionKey::MfaAge).filter(|age| *age != u64::from(u32::MAX)),
         days_since_use: recorded(ConditionKey::DaysSinceLastUse)
             .or_else(|| recorded(ConditionKey::TrailingDaysWithoutKeyUsage)),
@@ -329,5 +330,13 @@ impl ReplayReport {
             "Replayed {} requests; the files change the decision for {flipped}.\n",
             self.replayed
         )
+    }
+}
+
+/// A step of a plan has no signatures of its own.
+fn count_approvals(entry: &Entry) -> u32 {
+    match &entry.approval {
+        Some(approval) => approval.signatures.len() as u32,
+        None => parameter(entry, PLAN_APPROVALS).and_then(|count| count.parse().ok()).unwrap_or(0),
     }
 }

@@ -41,6 +41,8 @@ calls! {
     CreateRole(CreateRoleRequest);
     UpdateRole(UpdateRoleRequest);
     DeleteRole(DeleteRoleRequest);
+    AddTrust(AddTrustRequest);
+    RemoveTrust(RemoveTrustRequest);
     CreatePrincipal(CreatePrincipalRequest);
     SetPrincipalRoles(SetPrincipalRolesRequest);
     SetPrincipalTags(SetPrincipalTagsRequest);

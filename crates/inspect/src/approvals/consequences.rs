@@ -2,7 +2,8 @@
 
 use conclave_analysis::text::utc;
 use conclave_audit::parameters::{
-    DEPARTURES_SHA256, EXTENDS, MACHINES, PERSON_KEY, REPLACES, SUCCESSOR, TRUSTS_SHA256,
+    DEPARTURES_SHA256, EXTENDS, MACHINES, PERSON_KEY, PLAN_SHA256, REPLACES, SUCCESSOR,
+    TRUSTS_SHA256,
 };
 use conclave_kms::Action;
 use conclave_proto::v1::NameUse;
@@ -40,6 +41,9 @@ impl OpenRequest {
         }
         let requester = &self.statement.requester;
         lines.push(match self.parameter(REPLACES).is_some() {
+            _ if self.parameter(PLAN_SHA256).is_some() => format!(
+                "{requester} can run each step of the plan once. Whoever controls a step's subject gets all rights of its role. A final * stands for any rest."
+            ),
             _ if !self.is_for_token() => format!(
                 "Whoever controls a subject in {TRUSTS_SHA256} gets all rights of this role. A final * stands for any rest."
             ),
@@ -56,6 +60,7 @@ impl OpenRequest {
                 "{requester} gets the token, and so can act as the new principal. An operator can change its roles later."
             ),
         });
+        lines.extend(self.describe_plan());
         if let Some(count) = self.parameter(MACHINES) {
             lines.push(format!("Up to {count} machines can enrol with the token."));
         }
@@ -78,11 +83,34 @@ impl OpenRequest {
         lines
     }
 
+    fn read_document(&self, parameter: &str) -> Option<Value> {
+        self.info.documents.iter().find(|it| self.parameter_of(it) == Some(parameter))?.parse().ok()
+    }
+
+    /// A summary of the steps. The document has their claims and policies.
+    fn describe_plan(&self) -> Vec<String> {
+        let Some(plan) = self.read_document(PLAN_SHA256) else { return Vec::new() };
+        let mut lines = Vec::new();
+        for step in plan["steps"].as_array().into_iter().flatten() {
+            let change = if step["action"] == Action::AddTrust.name() {
+                "a new trust of"
+            } else {
+                "new policies, for"
+            };
+            for trust in step["gives_subjects"].as_array().into_iter().flatten() {
+                lines.push(format!(
+                    "  role {}: {change} {} at {}",
+                    step["for_role"], trust["subject"], trust["issuer"]
+                ));
+            }
+        }
+        lines.push("Each step below has all policies that its role will then have, which may differ from today's. Steps that need no approval, such as removals, are not shown.".to_owned());
+        lines
+    }
+
     /// Why the requester of a successor is alone.
     fn describe_departures(&self) -> Vec<String> {
-        let document =
-            self.info.documents.iter().find(|it| self.parameter_of(it) == Some(DEPARTURES_SHA256));
-        let Some(Ok(document)) = document.map(|text| text.parse::<Value>()) else {
+        let Some(document) = self.read_document(DEPARTURES_SHA256) else {
             return vec![
                 "The node has not said what became of the other people. Do not approve.".to_owned(),
             ];

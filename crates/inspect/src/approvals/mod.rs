@@ -3,7 +3,7 @@
 mod consequences;
 
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
-use conclave_audit::parameters::{DEPARTURES_SHA256, PERSON_KEY, TRUSTS_SHA256};
+use conclave_audit::parameters::{DEPARTURES_SHA256, PERSON_KEY, PLAN_SHA256, TRUSTS_SHA256};
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_kms::Action;
@@ -141,7 +141,8 @@ impl OpenRequest {
 
     /// Whether the request gives somebody the rights of a name: it is for a token, or for a trusted role.
     pub fn has_name_uses(&self) -> bool {
-        self.is_for_token() || self.parameter(TRUSTS_SHA256).is_some()
+        self.is_for_token()
+            || self.parameter(TRUSTS_SHA256).or(self.parameter(PLAN_SHA256)).is_some()
     }
 
     /// A request has a resource once for each action that it needs there.

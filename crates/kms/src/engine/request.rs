@@ -86,6 +86,8 @@ pub(crate) struct Delegation {
     pub(crate) needs_second_person: bool,
     /// The state that the approvers review: the name of a parameter, and the text whose hash it gets.
     pub(crate) documents: Vec<(String, String)>,
+    /// The digests of the steps of a plan, or that of this request as a possible step.
+    pub(crate) steps: Vec<Vec<u8>>,
 }
 
 /// An operation without an idempotency record: a retry runs the operation again.

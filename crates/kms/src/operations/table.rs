@@ -110,6 +110,8 @@ macro_rules! operation_table {
                 scope Account, roles [Operator, Auditor], since WorkloadIdentity;
             conclave AddTrust: write(identity::AddTrust::parse),
                 scope Account, roles [Operator], since WorkloadIdentity;
+            conclave RequestTrustPlan: read(identity::RequestTrustPlan::parse),
+                scope Account, roles [Operator], costly, since TrustPlans;
             conclave RemoveTrust: write(identity::RemoveTrust::parse),
                 scope Account, roles [Operator], since WorkloadIdentity;
             /// A trust authorizes the action, without a policy.

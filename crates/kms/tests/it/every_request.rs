@@ -196,6 +196,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     let settings = Some(Settings::default().info().clone());
     add![
         v1::SetPrincipalTagsRequest { name: "aud".to_owned(), tags: [].into() },
+        crate::account_admin::plan_of("key-user", "pod:planned"),
         v1::SetPrincipalMarkRequest { name: "aud".to_owned(), ..Default::default() },
         v1::CreateRoleRequest { name: name(), ..Default::default() },
         v1::UpdateRoleRequest { name: name(), ..Default::default() },

@@ -67,7 +67,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::UpdateKeyDescription | A::ReplicateKey | A::UpdatePrimaryRegion
         | A::CreateCustomKeyStore | A::DescribeCustomKeyStores | A::ConnectCustomKeyStore
         | A::DisconnectCustomKeyStore | A::UpdateCustomKeyStore
-        | A::DeleteCustomKeyStore => Fate::Refused,
+        | A::DeleteCustomKeyStore | A::RequestTrustPlan => Fate::Refused,
     }
 }
 

@@ -1,12 +1,13 @@
 //! Derives the changes that make the cluster match a folder.
 //!
 //! Each step needs only earlier steps: roles, principals, settings (with approvers and schedules),
-//! keys, deletions, and replications last. A plan is not one transaction, so principals leave before a role gains
+//! keys, deletions, and replications last. A plan is not one transaction, so principals and subjects leave before a role gains
 //! rights.
 
 mod keys;
 mod replicas;
 pub(super) mod residency;
+pub(super) mod trusts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,6 +42,8 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// The warnings about differences from the files that no step removes.
     pub drift: Vec<String>,
+    /// The steps that give subjects rights, as their approvers see them.
+    pub widenings: Vec<v1::PlannedStep>,
 }
 
 impl Plan {
@@ -55,6 +58,7 @@ impl Plan {
             obstacles: Vec::new(),
             warnings: Vec::new(),
             drift: Vec::new(),
+            widenings: Vec::new(),
         };
         if prune {
             // The approvers must still approve the new settings.
@@ -63,8 +67,15 @@ impl Plan {
         for (name, table) in &manifest.principals {
             plan.leave_changing_roles(name, table, manifest)?;
         }
-        for role in manifest.roles.values() {
+        for (name, role) in &manifest.roles {
+            let trusts = manifest.trusts.get(name);
+            if let Some(wanted) = trusts {
+                plan.remove_trusts(name, wanted)?;
+            }
             plan.put_role(role)?;
+            for trust in trusts.into_iter().flatten() {
+                plan.add_trust(name, trust)?;
+            }
         }
         for (name, table) in &manifest.principals {
             if prune
@@ -127,14 +138,15 @@ impl Plan {
         let old = self.model.roles.get(&name).map(|old| old.info());
         let (old_text, new_text) = (old.map(role_text).unwrap_or_default(), role_text(role.info()));
         if old_text != new_text
-            && self.model.trusts.contains_key(&name)
+            && let Some(trusts) = self.model.trusts.get(&name)
             && old.is_some_and(|old| old.policies != policies)
         {
-            self.obstacles.push(format!(
-                "role {name}: the role has trusts, so its policies need the approvals of k \
-                 operators, or of those whom the issuers' terms name. First change them with \
-                 `conclave role attach-policy` or `detach-policy`."
-            ));
+            self.widenings.push(v1::PlannedStep {
+                adds_trust: false,
+                role: name.clone(),
+                policies: policies.clone(),
+                trusts: trusts.clone(),
+            });
         }
         let call = match old {
             None => Call::CreateRole(v1::CreateRoleRequest {

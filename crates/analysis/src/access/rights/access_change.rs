@@ -67,6 +67,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::ResetMfa
         | A::Approve
         | A::SetPrincipalMark
+        | A::RequestTrustPlan
         | A::EnableKey
         | A::CancelKeyDeletion
         | A::CreateAccessKey

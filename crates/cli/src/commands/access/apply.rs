@@ -9,10 +9,11 @@ use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{list_violations, load, load_links, load_rules};
 use conclave_inspect::calls::{ACCESS_DENIED, except, retry_throttled};
 use conclave_kms::residency::{Loosening, RuleChange, Rules};
-use conclave_proto::v1::ResidencyViolation;
+use conclave_proto::v1::{ListIssuersRequest, ResidencyViolation};
 use serde_json::{Value, json};
 
 use super::{manifest::read_manifest, replay::replay, step::send};
+use crate::commands::identity::trust::find_warnings;
 use crate::{
     app::App, commands::operator::approvals::ApprovalArgs, error::CliError, files,
     output::indented, time::now_ms,
@@ -75,6 +76,7 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     {
         plan.check_replications(&links, rules.as_ref());
     }
+    app.wait("reading the issuers", review_trusts(&client, &mut plan)).await?;
     prepare_approvals(&mut plan, to_approve, args)?;
     if plan.steps.is_empty() {
         let text =
@@ -136,6 +138,17 @@ async fn plan_rules(
     })
 }
 
+async fn review_trusts(client: &Client, plan: &mut Plan) -> Result<(), CliError> {
+    if plan.widenings.is_empty() {
+        return Ok(());
+    }
+    let added = plan.widenings.iter().filter(|step| step.adds_trust);
+    plan.warnings.extend(added.flat_map(|step| &step.trusts).flat_map(find_warnings));
+    let listed = except(ACCESS_DENIED, client.list_issuers(ListIssuersRequest {}).await)?;
+    plan.check_trust_terms(listed.as_ref().map(|reply| &reply.value.issuers[..]));
+    Ok(())
+}
+
 /// Saves the change for the operators, or adds their approvals to the plan's first step.
 fn prepare_approvals(
     plan: &mut Plan,
@@ -190,6 +203,10 @@ fn refusal(plan: &Plan, report: Option<&ReplayReport>, args: &ApplyArgs) -> Opti
 }
 
 async fn send_all(app: &App, client: &Client, plan: &Plan) -> Result<(), CliError> {
+    if let Some(request) = plan.to_trust_plan() {
+        let call = retry_throttled(client, || client.request_trust_plan(request.clone()));
+        call.await.inspect_err(|_| app.print_warning("Nothing was changed."))?;
+    }
     let mut new_arns = BTreeMap::new();
     for (done, (operation, Step { call, subject, resource, .. })) in plan.steps.iter().enumerate() {
         let arn = new_arns.get(resource).unwrap_or(resource);

@@ -10,11 +10,13 @@ use std::{
 
 use conclave_analysis::access::{InvalidPlan, KeyTable, Manifest, PrincipalTable};
 use conclave_kms::access::{Role, Settings, built_in_role};
+use conclave_kms::identity::{IdentityRefusal, TRUSTS_MAX, check_trust};
 use conclave_policy::PolicyKind;
 use conclave_proto::v1;
 use serde::Deserialize;
 
 use super::{residency::RuleTable, schedule::ScheduleArgs};
+use crate::commands::identity::trust::DURATION_DEFAULT;
 use crate::{
     error::CliError,
     files::{
@@ -53,6 +55,17 @@ struct SettingsTable {
 struct RoleTable {
     description: String,
     policies: Vec<PathBuf>,
+    trusts: Option<Vec<TrustTable>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TrustTable {
+    issuer: String,
+    subject: String,
+    #[serde(default)]
+    claims: BTreeMap<String, String>,
+    max_duration: Option<String>,
 }
 
 pub(super) fn read_manifest(dir: &Path) -> Result<Manifest, CliError> {
@@ -92,7 +105,7 @@ fn add_file(
         let settings = table.parse().map_err(|error| invalid(path, error))?;
         once(manifest.settings.replace(Arc::new(settings)).is_none(), "[settings]")?;
     }
-    for (name, RoleTable { description, policies }) in file.roles.unwrap_or_default() {
+    for (name, RoleTable { description, policies, trusts }) in file.roles.unwrap_or_default() {
         if built_in_role(&name).is_some() {
             return Err(invalid(path, format!("the role {name} is built in; choose another name")));
         }
@@ -106,6 +119,11 @@ fn add_file(
         });
         let role = role.map_err(|error| invalid(path, format!("role {name}: {error}")))?;
         once(manifest.roles.insert(name.clone(), Arc::new(role)).is_none(), &name)?;
+        if let Some(tables) = trusts {
+            let trusts = parse_trusts(tables)
+                .map_err(|error| invalid(path, format!("role {name}: {error}")))?;
+            manifest.trusts.insert(name, trusts);
+        }
     }
     for (name, principal) in file.principals.unwrap_or_default() {
         once(manifest.principals.insert(name.clone(), principal).is_none(), &name)?;
@@ -129,6 +147,29 @@ fn add_file(
         }
     }
     Ok(())
+}
+
+fn parse_trusts(tables: Vec<TrustTable>) -> Result<Vec<v1::TrustInfo>, String> {
+    if tables.len() > TRUSTS_MAX {
+        return Err(IdentityRefusal::TrustLimit { max: TRUSTS_MAX }.to_string());
+    }
+    let mut trusts: Vec<v1::TrustInfo> = Vec::new();
+    for TrustTable { issuer, subject, claims, max_duration } in tables {
+        if trusts
+            .iter()
+            .any(|it| it.issuer == issuer && it.subject == subject && it.claims == claims)
+        {
+            return Err(format!("the trust of {subject:?} appears twice"));
+        }
+        let seconds = parse_seconds(max_duration.as_deref().unwrap_or(DURATION_DEFAULT));
+        let duration_seconds_max = seconds.map_err(|error| format!("max_duration: {error}"))?;
+        let has_claim_paths = claims.keys().any(|name| name.starts_with('/'));
+        let trust =
+            v1::TrustInfo { issuer, subject, claims, duration_seconds_max, has_claim_paths };
+        check_trust(&trust).map_err(|refusal| refusal.to_string())?;
+        trusts.push(trust);
+    }
+    Ok(trusts)
 }
 
 /// TOML reads `[principals.pay.svc]` as the table `svc` of the principal `pay`.

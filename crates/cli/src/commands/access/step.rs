@@ -26,6 +26,8 @@ pub(super) async fn send(
         CreateRole create_role;
         UpdateRole update_role;
         DeleteRole delete_role;
+        AddTrust add_trust;
+        RemoveTrust remove_trust;
         CreatePrincipal create_principal;
         SetPrincipalRoles set_principal_roles;
         SetPrincipalTags set_principal_tags;

@@ -21,6 +21,7 @@ use crate::{
     values::Pair,
 };
 
+pub(crate) const DURATION_DEFAULT: &str = "1h";
 /// Twice the time before the expiry from which botocore renews credentials.
 const SDK_SESSION_SECONDS_MIN: u32 = 30 * 60;
 
@@ -47,7 +48,7 @@ pub(crate) struct TrustArgs {
     #[command(flatten)]
     pub(crate) subjects: SubjectArgs,
     /// The longest life of the credentials, from 15m to 12h. Allow AWS SDKs at least 30m.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = DURATION_DEFAULT, value_parser = parse_seconds)]
     max_duration: u32,
     #[command(flatten)]
     change: ChangeArgs,
@@ -90,7 +91,7 @@ pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(
     })
 }
 
-fn find_warnings(trust: &TrustInfo) -> Vec<String> {
+pub(crate) fn find_warnings(trust: &TrustInfo) -> Vec<String> {
     let names = trust.claims.keys().map(|name| ClaimName::new(name, trust.has_claim_paths));
     let mut warnings: Vec<String> = names.filter_map(ClaimName::find_warning).collect();
     if trust.duration_seconds_max < SDK_SESSION_SECONDS_MIN {

@@ -29,17 +29,16 @@ use prost::Message;
 use super::check::{Check, Evaluation, evaluate_all};
 use super::consent::{SecondPerson, Tally, tally};
 use super::subject::Subject;
+use super::trust_plans;
 use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
 use crate::model::access::{APPROVERS_MAX, Settings, verify_approval};
 use crate::model::action::Action;
-use crate::model::records::ApprovalRecord;
+use crate::model::records::{APPROVALS_MAX, ApprovalRecord};
 
 /// The beginning of the parameters that have the SHA-256 of a requested role's policies.
 pub(crate) const ROLE_POLICY_PARAMETER: &str = "PolicySha256.";
-/// The maximum number of open approval requests per principal.
-pub(crate) const APPROVALS_MAX: usize = 16;
 /// The statement must fit into a record and into an audit entry, beside all signatures.
 const STATEMENT_BYTES_MAX: usize = 8 << 10;
 /// The largest policies, and the trusts that get them.
@@ -58,6 +57,8 @@ pub(super) struct Demand<'a> {
     pub(super) approvals_min: u32,
     /// Stored documents on which the approval depends, each with the name of its parameter.
     pub(super) state: Vec<(String, String)>,
+    /// See `Delegation`.
+    pub(super) steps: Vec<Vec<u8>>,
 }
 
 /// The checks of a request, evaluated with its approvals.
@@ -77,7 +78,7 @@ pub(super) fn evaluate(
     request: &Request,
     demand: Demand<'_>,
 ) -> Result<Approved, Abort> {
-    let Demand { checks, mut documents, needs_second_person, approvals_min, state } = demand;
+    let Demand { checks, mut documents, needs_second_person, approvals_min, state, steps } = demand;
     let Some(digest) = &request.digest else {
         let evaluations = evaluate_all(txn, subject, checks, 0)?;
         return Ok(Approved {
@@ -102,18 +103,20 @@ pub(super) fn evaluate(
     let (id, statement) = new_statement(txn, subject, checks, &digest.compute(), hashes);
     let is_valid = |open: &ApprovalRecord| {
         !open.is_expired(txn.now_ms)
+            && open.steps.is_empty()
             && open.statement.policies_digest == statement.policies_digest
             && open.needs_second_person == needs_second_person
     };
     let open = txn.reads.approval(id)?.filter(is_valid);
+    let (id, mut open) = match trust_plans::find_plan(txn, subject, &steps, needs_second_person)? {
+        Some((id, plan)) => (id, Some(plan)),
+        None => (id, open),
+    };
     let is_open = open.is_some();
     let second_person = SecondPerson::of(&statement.action, &statement.parameters);
-    let (approval, mut tally) = match open {
+    let mut tally = match &mut open {
         Some(open) => count_signatures(txn, open)?,
-        None => (
-            Approval::default(),
-            tally(txn, &subject.principal.name, second_person, Vec::new(), 0)?,
-        ),
+        None => tally(txn, &subject.principal.name, second_person, Vec::new(), 0)?,
     };
     let requires_marks = txn.reads.requires_marks()?;
     // A person's access key lives in tools, where others may reach it.
@@ -126,8 +129,15 @@ pub(super) fn evaluate(
     let lacks_people = lacks_second_person || count < approvals_min;
     let mut approved = Approved { evaluations, lacks_people, hint: None };
     if is_allowed && !lacks_second_person {
-        txn.delete(id);
-        txn.entry.approval = Some(approval);
+        match open {
+            Some(open) if trust_plans::is_plan(txn) || !open.steps.is_empty() => {
+                trust_plans::advance(txn, id, open, steps, count)
+            }
+            _ => {
+                txn.delete(id);
+                txn.entry.approval = open.map(|it| it.approval);
+            }
+        }
         txn.approvers = tally.consents;
         return Ok(approved);
     }
@@ -156,6 +166,7 @@ pub(super) fn evaluate(
         documents,
         needed,
         consents: Vec::new(),
+        steps: Vec::new(),
         needs_second_person,
     };
     let opened = match request.operation().check_before_approval(txn) {
@@ -287,7 +298,10 @@ fn new_statement(
     let id = txn.keyring.name_id(Kind::Approval, &txn.domain.account, &digest);
     statement.request_mac = id.id().to_vec();
     let roles = format!("{} {}", subject.principal.rights_version, subject.role_names.join(","));
-    statement.policies_digest = sha256(&[&txn.reads.policies_digest(), roles.as_bytes()]).to_vec();
+    statement.policies_digest = match trust_plans::is_plan(txn) {
+        true => trust_plans::rights_digest(subject),
+        false => sha256(&[&txn.reads.policies_digest(), roles.as_bytes()]).to_vec(),
+    };
     statement.expires_ms = txn.now_ms + lifetime_ms(&subject.settings);
     statement.nonce = vec![0; 16];
     txn.entropy.fill(&mut statement.nonce);
@@ -295,16 +309,13 @@ fn new_statement(
 }
 
 /// Keeps only the genuine signatures that count now.
-fn count_signatures(
-    txn: &mut TxnBuilder<'_>,
-    mut open: ApprovalRecord,
-) -> Result<(Approval, Tally), Abort> {
+fn count_signatures(txn: &mut TxnBuilder<'_>, open: &mut ApprovalRecord) -> Result<Tally, Abort> {
     let Approval { statement, signatures } = &mut open.approval;
     signatures.retain(|signed| verify_approval(statement, signed));
-    let tally = tally_request(txn, &open)?;
+    let tally = tally_request(txn, open)?;
     let counts = |name: &String| tally.consents.iter().any(|it| it.principal == *name);
     open.approval.signatures.retain(|signed| counts(&signed.approver));
-    Ok((open.approval, tally))
+    Ok(tally)
 }
 
 /// Counts the approvers of an open request, without verifying their signatures again.
@@ -346,7 +357,7 @@ fn open_request(
         && record.documents.iter().map(String::len).sum::<usize>() > DOCUMENTS_BYTES_MAX
     {
         return Ok(Err(
-            "The role's policies and trusts are too long for an approval; split the role",
+            "The policies and trusts are too long for one approval; split the role, or apply fewer roles at a time",
         ));
     }
     let mut others = 0;

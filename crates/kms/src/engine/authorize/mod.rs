@@ -26,12 +26,13 @@ mod planned;
 pub(crate) mod session;
 mod sharing;
 mod subject;
+mod trust_plans;
 
 use conclave_proto::audit::AccessCheck;
 
 pub(crate) use self::access_key::check_access_key;
-pub(crate) use self::approvals::{APPROVALS_MAX, ROLE_POLICY_PARAMETER, tally_request};
 use self::approvals::{Approved, Demand};
+pub(crate) use self::approvals::{ROLE_POLICY_PARAMETER, tally_request};
 pub(crate) use self::certificate::check_certificate;
 use self::check::{Check, Evaluation, evaluate_all};
 pub(crate) use self::denial::deny_outside_first_account;
@@ -111,8 +112,14 @@ fn evaluate_with_approvals(
     let earlier = request.operation().approvals_of_first_attempt(txn)?;
     let evaluations = evaluate_all(txn, subject, checks, earlier.unwrap_or(0))?;
     let needs_second_person = earlier.is_none() && needs_second_person(txn, subject, request)?;
-    let mut demand =
-        Demand { checks, documents, needs_second_person, approvals_min: 0, state: Vec::new() };
+    let mut demand = Demand {
+        checks,
+        documents,
+        needs_second_person,
+        approvals_min: 0,
+        state: Vec::new(),
+        steps: Vec::new(),
+    };
     if earlier.is_none()
         && let Some(delegation) = request.operation().delegation(txn)?
     {
@@ -120,6 +127,7 @@ fn evaluate_with_approvals(
         demand.needs_second_person |= delegation.needs_second_person;
         demand.approvals_min = subject.settings.info().approval_threshold;
         demand.state = delegation.documents;
+        demand.steps = delegation.steps;
     }
     let approvals_matter = match evaluations.iter().all(Evaluation::is_allowed) {
         true => demand.needs_second_person || demand.approvals_min > 0,

@@ -11,7 +11,7 @@ use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::{check_len, check_number};
 
 /// With the limits on the texts, the trusts of a role fit into a record.
-pub(crate) const TRUSTS_MAX: usize = 32;
+pub const TRUSTS_MAX: usize = 32;
 const CLAIMS_MAX: usize = 4;
 const CLAIMS_BYTES_MAX: usize = 512;
 

@@ -122,7 +122,7 @@ impl TrustTerms {
 
     /// The rule for a trust of `subject` in that account. A prefix has no `*`, so a wildcard within
     /// its length never passes.
-    pub(crate) fn rule_for(&self, id: &str, name: Option<&str>, subject: &str) -> TrustRule {
+    pub fn rule_for(&self, id: &str, name: Option<&str>, subject: &str) -> TrustRule {
         let own = self.for_account(id, name);
         if subject.starts_with(&own.subject_prefix) { own.rule } else { TrustRule::ShareHolders }
     }

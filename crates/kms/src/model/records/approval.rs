@@ -7,6 +7,9 @@ use prost::Message;
 
 use super::encoding::RecordError;
 
+/// The maximum number of open approval requests per principal.
+pub(crate) const APPROVALS_MAX: usize = 16;
+
 #[derive(Debug, Clone)]
 pub(crate) struct ApprovalRecord {
     /// The decoded form of `approval.statement`.
@@ -20,22 +23,36 @@ pub(crate) struct ApprovalRecord {
     pub(crate) consents: Vec<record::Consent>,
     /// Whether another operator or key administrator must approve.
     pub(crate) needs_second_person: bool,
+    /// The digests of the unused steps of a plan. Empty until the plan begins.
+    pub(crate) steps: Vec<Vec<u8>>,
 }
 
 impl ApprovalRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let record::ApprovalRequest { approval, documents, needed, consents, needs_second_person } =
-            Message::decode(plaintext.expose())?;
+        let record::ApprovalRequest {
+            approval,
+            documents,
+            needed,
+            consents,
+            needs_second_person,
+            steps,
+        } = Message::decode(plaintext.expose())?;
         let approval = approval.unwrap_or_default();
         let statement = Message::decode(approval.statement.as_slice())?;
-        Ok(Self { statement, approval, documents, needed, consents, needs_second_person })
+        Ok(Self { statement, approval, documents, needed, consents, needs_second_person, steps })
     }
 
     pub(crate) fn encode(self) -> Secret {
-        let Self { approval, documents, needed, consents, needs_second_person, .. } = self;
+        let Self { approval, documents, needed, consents, needs_second_person, steps, .. } = self;
         let approval = Some(approval);
-        let stored =
-            record::ApprovalRequest { approval, documents, needed, consents, needs_second_person };
+        let stored = record::ApprovalRequest {
+            approval,
+            documents,
+            needed,
+            consents,
+            needs_second_person,
+            steps,
+        };
         Secret::from_vec(stored.encode_to_vec())
     }
 

@@ -19,7 +19,7 @@ mod shared_key;
 mod unsaved_material;
 
 pub(crate) use alias::AliasRecord;
-pub(crate) use approval::ApprovalRecord;
+pub(crate) use approval::{APPROVALS_MAX, ApprovalRecord};
 pub(crate) use certificate_entry::{
     entry_after_use, entry_kind, entry_lineage, entry_record_id, new_certificate_entry,
 };

@@ -42,6 +42,10 @@ pub enum IdentityRefusal {
     TrustExists { role: String },
     #[error("A role has at most {max} trusts; remove a trust, or create another role")]
     TrustLimit { max: usize },
+    #[error(
+        "Role '{role}' has a trust beyond its issuer's terms, so only k operators approve its changes"
+    )]
+    BeyondTerms { role: String },
     #[error("{change} needs the approvals of k operators: {source}")]
     NotApproved { change: &'static str, source: ApprovalError },
     #[error(
@@ -85,6 +89,7 @@ impl IdentityRefusal {
             | Self::UnknownTrust { .. }
             | Self::TrustExists { .. }
             | Self::TrustLimit { .. }
+            | Self::BeyondTerms { .. }
             | Self::NotApproved { .. }
             | Self::OutdatedApproval { .. }
             | Self::DurationTooLong { .. }
@@ -101,6 +106,7 @@ impl IdentityRefusal {
             | Self::KeysAndSource
             | Self::NotFollowed { .. }
             | Self::OutdatedFetch { .. } => Exception::Validation,
+            Self::BeyondTerms { .. } => Exception::InvalidState,
             Self::SharedAudience { .. } => Exception::AlreadyExists,
             Self::UnknownIssuer { .. } | Self::UnknownTrust { .. } => Exception::NotFound,
             Self::IssuerExists { .. } | Self::TwinIssuer { .. } | Self::TrustExists { .. } => {

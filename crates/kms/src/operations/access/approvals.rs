@@ -1,6 +1,8 @@
 //! ListApprovals, Approve and DeleteApproval. `engine/authorize/approvals.rs` opens and uses the
 //! approval requests.
 
+use std::collections::BTreeSet;
+
 use conclave_audit::parameters::{PERSON_KEY, TRUSTS_SHA256};
 use conclave_proto::audit::ApprovalSignature;
 use conclave_store::{Kind, RecordId};
@@ -81,11 +83,11 @@ impl ReadOperation for ListApprovals {
             if !is_own && !may_approve(txn, &open)? {
                 continue;
             }
-            if let Some(position) = self.name_uses.filter(|_| !is_own)
-                && let Some(name) = receiver_of(&open)
+            let receivers = receivers_of(&open);
+            if let Some(position) = self.name_uses.filter(|_| !is_own && !receivers.is_empty())
                 && is_of_own_account(txn, &open)?
             {
-                let (uses, next_marker) = name_uses::read_page(txn, name, position)?;
+                let (uses, next_marker) = name_uses::read_page(txn, &receivers, position)?;
                 response.name_uses = Some(v1::NameUses { uses });
                 response.next_marker = next_marker;
             }
@@ -128,13 +130,17 @@ fn describe(
     }
 }
 
-/// The principal of an enrolment token, or the role whose rights go to trusted subjects.
-fn receiver_of(open: &ApprovalRecord) -> Option<Receiver<'_>> {
-    let name = open.statement.resources.first()?.rsplit('/').next()?;
+/// The principal of an enrolment token, or the roles whose rights go to trusted subjects.
+fn receivers_of(open: &ApprovalRecord) -> Vec<Receiver<'_>> {
+    let resources = open.statement.resources.iter();
+    let names: BTreeSet<_> = resources.filter_map(|arn| Some(arn.rsplit_once('/')?.1)).collect();
     if open.statement.action == Action::CreateEnrolmentToken.name() {
-        return Some(Receiver::Principal(name));
+        names.into_iter().map(Receiver::Principal).collect()
+    } else if is_for_trusts(open) || open.statement.action == Action::RequestTrustPlan.name() {
+        names.into_iter().map(Receiver::Role).collect()
+    } else {
+        Vec::new()
     }
-    is_for_trusts(open).then_some(Receiver::Role(name))
 }
 
 fn is_for_trusts(open: &ApprovalRecord) -> bool {

@@ -22,33 +22,38 @@ pub(super) enum Receiver<'a> {
     Role(&'a str),
 }
 
-/// A page of the uses of a name, and the marker of the next page.
+/// A page of the uses of some names, and the marker of the next page.
 pub(super) fn read_page(
     txn: &TxnBuilder<'_>,
-    receiver: Receiver<'_>,
+    receivers: &[Receiver<'_>],
     position: KeysThenGrants,
 ) -> Result<(Vec<v1::NameUse>, Option<String>), DecideError> {
     let mut uses = Vec::new();
+    let whose = |(Receiver::Principal(name) | Receiver::Role(name)): &Receiver<'_>| {
+        if receivers.len() > 1 { format!(", for {name}") } else { String::new() }
+    };
     let after = match position {
         KeysThenGrants::Grants(after) => after,
         KeysThenGrants::Keys(after) => {
             let page = txn.reads.unguarded_page_of_key_policies(after.as_ref(), POLICIES_PER_PAGE);
             for record in &page.records {
                 let stored = txn.reads.unguarded_key_policy(*record)?;
-                let statements = match receiver {
-                    Receiver::Principal(name) => {
-                        stored.policy.statements_about(&txn.domain.account, name)
+                for receiver in receivers {
+                    let statements = match receiver {
+                        Receiver::Principal(name) => {
+                            stored.policy.statements_about(&txn.domain.account, name)
+                        }
+                        Receiver::Role(name) => {
+                            stored.policy.statements_about_role(&txn.domain.account, name)
+                        }
+                    };
+                    for (label, statement) in statements {
+                        uses.push(v1::NameUse {
+                            key_arn: txn.domain.key_arn(KeyId::new(*record.id())),
+                            place: format!("key policy, statement {label}{}", whose(receiver)),
+                            detail: summarize(statement),
+                        });
                     }
-                    Receiver::Role(name) => {
-                        stored.policy.statements_about_role(&txn.domain.account, name)
-                    }
-                };
-                for (label, statement) in statements {
-                    uses.push(v1::NameUse {
-                        key_arn: txn.domain.key_arn(KeyId::new(*record.id())),
-                        place: format!("key policy, statement {label}"),
-                        detail: summarize(statement),
-                    });
                 }
             }
             if let Some(next) = &page.next {
@@ -57,23 +62,26 @@ pub(super) fn read_page(
             None
         }
     };
-    let arn = match receiver {
+    let arn_of = |receiver: &Receiver<'_>| match receiver {
         Receiver::Principal(name) => txn.domain.principal_arn(name),
         Receiver::Role(name) => txn.domain.role_arn(name),
     };
+    let arns: Vec<_> = receivers.iter().map(arn_of).collect();
     let (page, has_more) =
         txn.reads.unguarded_page_in_account(Kind::Grant, after.as_ref(), GRANTS_PER_PAGE)?;
     for record in &page {
         let Some(grant) = txn.reads.unguarded_grant(*record)? else { continue };
-        let detail = if without_role_path(&grant.grantee) == *arn {
-            grant.operations.names().join(", ")
-        } else if grant.retiring.as_ref() == Some(&arn) {
-            Action::RetireGrant.name().to_owned()
-        } else {
-            continue;
-        };
-        let place = format!("grant {}", grant.public_id());
-        uses.push(v1::NameUse { key_arn: txn.domain.key_arn(grant.key), place, detail });
+        for (receiver, arn) in receivers.iter().zip(&arns) {
+            let detail = if without_role_path(&grant.grantee) == **arn {
+                grant.operations.names().join(", ")
+            } else if grant.retiring.as_ref() == Some(arn) {
+                Action::RetireGrant.name().to_owned()
+            } else {
+                continue;
+            };
+            let place = format!("grant {}{}", grant.public_id(), whose(receiver));
+            uses.push(v1::NameUse { key_arn: txn.domain.key_arn(grant.key), place, detail });
+        }
     }
     let last = page.last().filter(|_| has_more);
     Ok((uses, last.map(|record| KeysThenGrants::grants_marker(Some(record)))))

@@ -34,7 +34,7 @@ pub(super) fn review_departures(
     let document =
         json!({ "departures": departures.collect::<Value>(), "without_certificate": others });
     let documents = vec![(DEPARTURES_SHA256.to_owned(), document.to_string())];
-    Ok(Some(Delegation { needs_second_person: true, documents }))
+    Ok(Some(Delegation { needs_second_person: true, documents, steps: Vec::new() }))
 }
 
 pub(super) fn require_last_person(txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {

@@ -6,8 +6,8 @@ use conclave_proto::record;
 
 use super::successor::find_colleague;
 use super::token_terms::TokenFault;
-use crate::engine::authorize::APPROVALS_MAX;
 use crate::model::access::BuiltInRole;
+use crate::model::records::APPROVALS_MAX;
 use crate::model::records::PrincipalRecord;
 use crate::operations::access::principals::common::find_principal;
 use crate::operations::prelude::*;

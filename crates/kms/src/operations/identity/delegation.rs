@@ -1,6 +1,10 @@
 //! Finds out whether the issuers' terms leave a change to the people of the role's account.
 
+use std::collections::BTreeSet;
+
 use conclave_audit::parameters::TRUSTS_SHA256;
+use conclave_crypto::sha256;
+use prost::Message;
 use serde_json::{Value, json};
 
 use crate::engine::authorize::ROLE_POLICY_PARAMETER;
@@ -13,12 +17,14 @@ use crate::operations::prelude::*;
 /// `None` if that takes k operators, or if there are no trusts.
 pub(super) fn delegate_trusts(
     txn: &mut TxnBuilder<'_>,
+    action: Action,
     role: &v1::RoleInfo,
     trusts: &[v1::TrustInfo],
 ) -> Result<Option<Delegation>, DecideError> {
     let accounts = txn.reads.unguarded_accounts()?;
     let mut strictest = None;
     let mut shown = Vec::new();
+    let mut exact = BTreeSet::new();
     for trust in trusts {
         let Some(issuer) = txn.reads.issuer(&trust.issuer)?.filter(|it| it.is_registered()) else {
             return Ok(None);
@@ -29,6 +35,7 @@ pub(super) fn delegate_trusts(
             &trust.subject,
         );
         strictest = strictest.max(Some(rule));
+        exact.insert(format!("{} {}", issuer.registration, hex::encode(trust.encode_to_vec())));
         // With the registration, an approval does not fit a later issuer of the same name.
         shown.push(json!({
             "issuer": trust.issuer,
@@ -46,7 +53,10 @@ pub(super) fn delegate_trusts(
     for (name, text) in role.policies.iter().filter(|_| !role.built_in) {
         documents.push((format!("{ROLE_POLICY_PARAMETER}{name}"), text.clone()));
     }
-    Ok(Some(Delegation { needs_second_person: rule == TrustRule::TwoPerson, documents }))
+    let policies: Vec<_> = role.policies.iter().collect();
+    let step = json!([action.name(), role.name, policies, exact]).to_string();
+    let steps = vec![sha256(&[step.as_bytes()]).to_vec()];
+    Ok(Some(Delegation { needs_second_person: rule == TrustRule::TwoPerson, documents, steps }))
 }
 
 /// The same for new policies of a role, and all its present trusts.
@@ -55,5 +65,5 @@ pub(crate) fn delegate_policies(
     role: &v1::RoleInfo,
 ) -> Result<Option<Delegation>, DecideError> {
     let trusts: Vec<_> = txn.reads.live_trusts(&role.name)?.trusts.iter().map(trust_info).collect();
-    delegate_trusts(txn, role, &trusts)
+    delegate_trusts(txn, Action::UpdateRole, role, &trusts)
 }

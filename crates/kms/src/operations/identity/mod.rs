@@ -8,6 +8,7 @@ mod following;
 mod issuers;
 mod key_fetch;
 mod lookups;
+mod trust_plan;
 mod trusts;
 
 pub use assume_role::{AssumeRole, RoleQuota, SessionTerms};
@@ -17,4 +18,5 @@ pub(super) use following::{EndIssuerSessions, UnfollowIssuer};
 pub(super) use issuers::{ListIssuers, PutIssuer, RemoveIssuer};
 pub use key_fetch::{FetchVerdict, FetchedKeys, KeyFetch};
 pub use lookups::{find_session, find_session_end, read_issuers};
+pub(super) use trust_plan::RequestTrustPlan;
 pub(super) use trusts::{AddTrust, RemoveTrust, add_trusts_to, approve_policies};

@@ -74,7 +74,7 @@ impl Operation for AddTrust {
             return Ok(None);
         }
         let Some(role) = txn.reads.role(&self.role)? else { return Ok(None) };
-        delegate_trusts(txn, role.info(), std::slice::from_ref(&self.trust))
+        delegate_trusts(txn, Action::AddTrust, role.info(), std::slice::from_ref(&self.trust))
     }
 
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {

@@ -6,6 +6,7 @@ mod life;
 mod people;
 mod sessions;
 mod suspension;
+mod trust_plans;
 mod trust_terms;
 
 use conclave_kms::access::{BuiltInRole, Settings, built_in_role};
@@ -84,6 +85,17 @@ pub(crate) fn signed_trust(
     let change = IdentityChange::add_trust(terms(&trust.issuer), &trust, role).in_account(id);
     let approvals = service.approve_identity(&change);
     v1::AddTrustRequest { role: role.name.clone(), trust: Some(trust), approvals }
+}
+
+/// A plan that lets a subject take a role without policies.
+pub(crate) fn plan_of(role: &str, subject: &str) -> v1::RequestTrustPlanRequest {
+    let step = v1::PlannedStep {
+        adds_trust: true,
+        role: role.into(),
+        trusts: vec![trust(subject)],
+        ..Default::default()
+    };
+    v1::RequestTrustPlanRequest { steps: vec![step] }
 }
 
 fn new_service() -> Service {

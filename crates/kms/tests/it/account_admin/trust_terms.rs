@@ -11,12 +11,12 @@ use crate::common::{created, pairs};
 
 const NEEDS_SHARES: &str = "approvals of k operators";
 
-fn policy(action: &str) -> String {
+pub(super) fn policy(action: &str) -> String {
     json!({ "Statement": { "Effect": "Allow", "Action": action, "Resource": "*" } }).to_string()
 }
 
 /// Each account has the role `app`, and marked people. The issuer `k8s` has no terms for trusts.
-fn with_people() -> Service {
+pub(super) fn with_people() -> Service {
     let mut service = with_teams();
     service.store.write(vec![feature_level::raise_to(Feature::TrustTerms.level())]);
     assert_eq!(
@@ -44,11 +44,11 @@ fn with_people() -> Service {
     service
 }
 
-fn add(subject: &str) -> v1::AddTrustRequest {
+pub(super) fn add(subject: &str) -> v1::AddTrustRequest {
     v1::AddTrustRequest { role: "app".into(), trust: Some(trust(subject)), approvals: Vec::new() }
 }
 
-fn widen(action: &str) -> v1::UpdateRoleRequest {
+pub(super) fn widen(action: &str) -> v1::UpdateRoleRequest {
     v1::UpdateRoleRequest {
         name: "app".into(),
         attach: pairs(&[("more", &policy(action))]),
@@ -58,13 +58,17 @@ fn widen(action: &str) -> v1::UpdateRoleRequest {
 
 /// Opens the request as `team.olga`, and lets `name` approve it.
 #[track_caller]
-fn approve(service: &mut Service, name: &str, request: impl TryInto<Request, Error = Refusal>) {
+pub(super) fn approve(
+    service: &mut Service,
+    name: &str,
+    request: impl TryInto<Request, Error = Refusal>,
+) {
     let id = approval_id(service.call("team.olga", request));
     service.sign_approval(&Signer::new(name), &id);
 }
 
 #[track_caller]
-fn assert_needs(result: CallResult, text: &str) {
+pub(super) fn assert_needs(result: CallResult, text: &str) {
     assert!(result.entry.reason.contains(text), "{}", result.entry.reason);
 }
 

@@ -132,6 +132,7 @@ const TABLE: &[(&str, &str)] = &[
     ("EndIssuerSessions", "o"),
     ("ListIssuers", "ox"),
     ("AddTrust", "o"),
+    ("RequestTrustPlan", "o"),
     ("RemoveTrust", "o"),
     ("ListAudit", "x"),
     ("ExportAudit", "x"),

@@ -13,7 +13,7 @@ use crate::every_request::every_request;
 const OF_ACCOUNT: &str = "\
     CreatePrincipal SetPrincipalRoles SetPrincipalTags DeletePrincipal ListPrincipals \
     GetCallerIdentity CreateAccessKey DeleteAccessKey CreateRole UpdateRole DeleteRole ListRoles \
-    RequestRole EndRole EnrollMfa VerifyMfa ResetMfa AddTrust RemoveTrust \
+    RequestRole EndRole EnrollMfa VerifyMfa ResetMfa AddTrust RemoveTrust RequestTrustPlan \
     AssumeRoleWithWebIdentity ListApprovals Approve DeleteApproval ListCertificates \
     RevokeCertificate RenewCertificate CreateEnrolmentToken EnrolClient ListAudit SetPrincipalMark";
 /// The settings of the domain that an account must read for its own work.

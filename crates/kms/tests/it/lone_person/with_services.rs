@@ -12,7 +12,7 @@ use conclave_seeds::Seeds;
 use conclave_store::{MemoryStore, feature_level};
 
 use crate::account_admin::{
-    TEAM, add_operator, add_staffed_account, new_account, new_principal, signed_trust,
+    TEAM, add_operator, add_staffed_account, new_account, new_principal, plan_of, signed_trust,
 };
 use crate::authorization::identity::trust;
 use crate::certificates::{replacement_request, set_mark, set_roles, token_request};
@@ -37,7 +37,7 @@ fn one_person_gets_no_second_voice_from_a_service_or_a_subject() {
     }
     // Each kind of request has come as far as waiting for its second person.
     let opened = &searches[0].opened;
-    assert!(!seeds.expects_coverage() || opened.len() == 7, "{opened:?}");
+    assert!(!seeds.expects_coverage() || opened.len() == 8, "{opened:?}");
 }
 
 #[test]
@@ -134,7 +134,7 @@ impl Search {
         let position = self.below(3);
         let own = self.signers[position].certificate.name().to_owned();
         let new = format!("{}new", self.prefix);
-        let choice = self.below(20);
+        let choice = self.below(21);
         let request = match choice {
             0..=2 => set_roles(&own, &["operator", "key-administrator"]).try_into(),
             3 => set_mark(&own, false).try_into(),
@@ -186,6 +186,7 @@ impl Search {
                 ..new_account("shop", "")
             }
             .try_into(),
+            19 => plan_of("app", SUBJECT).try_into(),
             _ => v1::RequestRoleRequest {
                 role: "key-importer".to_owned(),
                 duration_seconds: 60,

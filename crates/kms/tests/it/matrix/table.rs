@@ -136,6 +136,7 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "EndIssuerSessions",
     "ListIssuers",
     "AddTrust",
+    "RequestTrustPlan",
     "RemoveTrust",
     "EnrollMfa",
     "VerifyMfa",

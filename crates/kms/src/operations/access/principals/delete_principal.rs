@@ -4,8 +4,8 @@
 use conclave_store::Kind;
 
 use super::common::find_principal;
-use crate::engine::authorize::APPROVALS_MAX;
 use crate::model::principal::PrincipalName;
+use crate::model::records::APPROVALS_MAX;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]

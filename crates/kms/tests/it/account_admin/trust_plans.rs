@@ -1,0 +1,144 @@
+//! One approval covers the steps of a plan, each once, and only in the planned state.
+
+use super::trust_terms::{add, approve, assert_needs, policy, widen, with_people};
+use super::*;
+use crate::authorization::identity::{distrust, remove_issuer};
+use crate::certificates::set_mark;
+use crate::common::approvals::approval_id;
+use crate::common::{created, pairs};
+
+const WAITS: &str = "needs a second person";
+
+fn with_terms() -> Service {
+    let mut service = with_people();
+    service.store.write(vec![feature_level::raise_to(Feature::TrustPlans.level())]);
+    service.set_trust_terms("two-person", &[], "pod:").reply.unwrap();
+    service
+}
+
+/// Trusts `pod:a`, widens the role, and trusts `pod:b`.
+fn plan() -> v1::RequestTrustPlanRequest {
+    let before = pairs(&[("first", &policy("kms:Encrypt"))]);
+    let after = pairs(&[("first", &policy("kms:Encrypt")), ("more", &policy("kms:Decrypt"))]);
+    let steps = [(true, before, "pod:a"), (false, after.clone(), "pod:a"), (true, after, "pod:b")];
+    let steps = steps.map(|(adds_trust, policies, subject)| v1::PlannedStep {
+        adds_trust,
+        role: "app".into(),
+        policies,
+        trusts: vec![trust(subject)],
+    });
+    v1::RequestTrustPlanRequest { steps: steps.into() }
+}
+
+fn begun() -> Service {
+    let mut service = with_terms();
+    approve(&mut service, "team.ben", plan());
+    assert!(service.call("team.olga", plan()).entry.approval.is_some());
+    service
+}
+
+#[test]
+fn an_interrupted_plan_goes_on_without_a_second_approval() {
+    let mut service = begun();
+    let step = service.call("team.olga", add("pod:a"));
+    // A verifier would reject signatures of another action.
+    assert!(
+        step.reply.is_ok()
+            && step.entry.approval.is_none()
+            && parameter(&step.entry, "Plan").is_some()
+    );
+    service.must("team.olga", v1::RequestTrustPlanRequest { steps: plan().steps.split_off(1) });
+    service.must("team.olga", widen("kms:Decrypt"));
+    service.must("team.olga", add("pod:b"));
+    let open: v1::ListApprovalsResponse =
+        service.call("team.olga", v1::ListApprovalsRequest::default()).response();
+    assert_eq!(open.requests, []);
+}
+
+#[test]
+fn a_step_works_once() {
+    let mut service = begun();
+    assert_exclusive(&mut service, [(); 2].map(|()| call_of("team.olga", add("pod:a"))));
+    service.must("team.olga", add("pod:a"));
+    service.must("team.ben", distrust("pod:a"));
+    assert_needs(service.call("team.olga", add("pod:a")), WAITS);
+    assert_needs(service.call("team.olga", plan()), WAITS);
+    assert_needs(service.call("team.olga", add("pod:a")), WAITS);
+}
+
+#[test]
+fn a_step_fits_only_its_requester_and_the_planned_state() {
+    let mut service = begun();
+    let longer = v1::TrustInfo { duration_seconds_max: 43_199, ..trust("pod:a") };
+    for request in
+        [add("pod:*"), add("pod:b"), v1::AddTrustRequest { trust: Some(longer), ..add("pod:a") }]
+    {
+        assert_needs(service.call("team.olga", request), WAITS);
+    }
+    assert_needs(service.call("team.ben", add("pod:a")), WAITS);
+    service.must("team.olga", add("pod:a"));
+    assert_needs(service.call("team.olga", widen("*")), WAITS);
+    approve(&mut service, "team.ben", add("pod:c"));
+    service.must("team.olga", add("pod:c"));
+    assert_needs(service.call("team.olga", widen("kms:Decrypt")), WAITS);
+}
+
+#[test]
+fn a_plan_ends_with_what_it_rests_on() {
+    let changes: [fn(&mut Service); 5] = [
+        |service| drop(service.call("team.olga", widen("*")).reply.unwrap()),
+        |service| drop(service.call("team.olga", set_mark("team.ben", false)).reply.unwrap()),
+        |service| drop(service.call("olga", set_approvers(&["aud"])).reply.unwrap()),
+        |service| service.now_ms += 86_400_000,
+        |service| {
+            service.must("olga", remove_issuer());
+            service.set_trust_terms("two-person", &[], "").reply.unwrap();
+        },
+    ];
+    for change in changes {
+        let mut service = begun();
+        change(&mut service);
+        assert_needs(service.call("team.olga", add("pod:a")), WAITS);
+    }
+}
+
+#[test]
+fn the_second_person_sees_the_subjects_the_rights_and_the_grants_of_each_role() {
+    let mut service = with_terms();
+    assert_needs(service.call("team.olga", plan_of("app", "job:a")), "beyond its issuer's terms");
+    let key_id = created(service.call("team.ada", v1::CreateKeyRequest::default())).key_id;
+    let grantee_principal = format!("arn:aws:iam::{TEAM}:role/new");
+    service.must(
+        "team.ada",
+        v1::CreateGrantRequest {
+            key_id,
+            grantee_principal,
+            operations: strings(&["Decrypt"]),
+            ..Default::default()
+        },
+    );
+    let steps = [plan().steps, plan_of("new", "pod:new").steps].concat();
+    let id = approval_id(service.call("team.olga", v1::RequestTrustPlanRequest { steps }));
+    let shown: v1::ListApprovalsResponse = service
+        .call(
+            "team.ben",
+            v1::ListApprovalsRequest { id, with_name_uses: true, ..Default::default() },
+        )
+        .response();
+    assert!(
+        ["pod:a", "pod:b", "pod:new", "kms:Decrypt"]
+            .iter()
+            .all(|it| shown.requests[0].documents[0].contains(it))
+    );
+    assert!(shown.name_uses.unwrap().uses[0].place.ends_with(", for new"));
+}
+
+#[test]
+fn the_largest_plan_fits_into_an_approval_and_an_audit_entry() {
+    let mut service = with_terms();
+    let steps = (0..64).flat_map(|it| plan_of(&format!("{it:064}"), "pod:a").steps).collect();
+    let request = v1::RequestTrustPlanRequest { steps };
+    assert_eq!(outcome(service.call("team.uma", request.clone())), DENIED);
+    approve(&mut service, "team.ben", request.clone());
+    service.must("team.olga", request);
+}
