@@ -19,6 +19,7 @@ use serde::Deserialize;
 use toml::Table;
 
 use crate::host::Host;
+use crate::terms::{FirstAccount, RawAccount, RawIssuer, RawIssuingCa, Terms};
 use crate::text::{SetupError, decode, parse_toml, refuse};
 
 /// The limit on a description. Three nodes take about 500 bytes.
@@ -28,7 +29,7 @@ pub const MONITOR: &str = "prometheus";
 
 const CLIENTS_MAX: usize = 64;
 const BALANCER_ADDRESSES_MAX: usize = 16;
-const PORTS_DEFAULT: Ports = Ports { api: 7400, peer: 7401, probe: 7402 };
+const PORTS_DEFAULT: Ports = Ports { api: 7400, peer: 7401, probe: 7402, sigv4: None };
 
 /// The settings that `[settings]` must not have, each with its real source.
 const GENERATED_SETTINGS: [(&str, &str); 11] = [
@@ -66,6 +67,8 @@ pub struct Description {
     pub nodes: Vec<Node>,
     /// A TCP load balancer that sends the PROXY protocol.
     pub balancer: Option<Balancer>,
+    /// The issuing CA, the issuers and the first accounts.
+    pub terms: Terms,
     /// The settings of all nodes, with the sections `seal` and `backup`.
     pub(crate) settings: Table,
 }
@@ -107,6 +110,8 @@ pub struct Ports {
     pub peer: u16,
     /// For health checks without TLS.
     pub probe: u16,
+    /// For access keys and temporary credentials.
+    pub sigv4: Option<u16>,
 }
 
 /// A load balancer in front of the API ports.
@@ -145,6 +150,15 @@ impl Description {
             return refuse(format!("clients: list at most {CLIENTS_MAX}, and create more later"));
         }
         let placement = parse_placement(&raw)?;
+        let clients = raw
+            .clients
+            .iter()
+            .map(|(name, roles)| (name.as_str(), BuiltInRole::Operator.is_in(roles)));
+        let first = FirstAccount {
+            id: &raw.account,
+            principals: clients.chain([(raw.operator.as_str(), true)]).collect(),
+        };
+        let terms = Terms::parse(raw.issuing_ca, raw.issuers, raw.accounts, &first)?;
         let ports = raw.ports.or(PORTS_DEFAULT);
         let nodes = raw.nodes.into_iter().map(|node| parse_node(node, ports));
         let description = Self {
@@ -157,6 +171,7 @@ impl Description {
             placement,
             nodes: nodes.collect::<Result<_, _>>()?,
             balancer: raw.balancer.map(parse_balancer).transpose()?,
+            terms,
             settings: join_settings("settings", raw.settings, raw.seal, raw.backup)?,
         };
         description.check_names()?;
@@ -179,6 +194,7 @@ impl Description {
         let mut names: Vec<&str> = vec![self.operator.as_ref()];
         names.extend(self.nodes.iter().map(|node| node.name.as_ref()));
         names.extend(self.clients.iter().map(|client| client.name.as_ref()));
+        names.extend(self.terms.operators().map(String::as_str));
         let mut seen = BTreeSet::new();
         for name in names {
             if ["ca", MONITOR].contains(&name) {
@@ -195,8 +211,15 @@ impl Description {
 
     fn check_addresses(&self) -> Result<(), SetupError> {
         let mut seen = BTreeSet::new();
-        for Node { name, address, ports, .. } in &self.nodes {
-            for port in [ports.api, ports.peer, ports.probe] {
+        for Node { name, address, ports, settings, .. } in &self.nodes {
+            if ports.sigv4.is_some()
+                && [&self.settings, settings].iter().any(|it| it.contains_key("sigv4"))
+            {
+                return refuse(format!(
+                    "node {name}: remove `settings.sigv4`, which comes from `ports.sigv4`"
+                ));
+            }
+            for port in [ports.api, ports.peer, ports.probe].into_iter().chain(ports.sigv4) {
                 if !seen.insert((address, port)) {
                     return refuse(format!(
                         "node {name}: {} is used twice; change `address` or `ports`",
@@ -249,6 +272,11 @@ struct RawDescription {
     ports: RawPorts,
     nodes: Vec<RawNode>,
     balancer: Option<RawBalancer>,
+    issuing_ca: Option<RawIssuingCa>,
+    #[serde(default)]
+    issuers: BTreeMap<String, RawIssuer>,
+    #[serde(default)]
+    accounts: BTreeMap<String, RawAccount>,
     seal: Option<Table>,
     backup: Option<Table>,
     #[serde(default)]
@@ -272,11 +300,12 @@ struct RawNode {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table with `api`, `peer` and `probe`")]
+#[serde(deny_unknown_fields, expecting = "a table with `api`, `peer`, `probe` and `sigv4`")]
 struct RawPorts {
     api: Option<NonZero<u16>>,
     peer: Option<NonZero<u16>>,
     probe: Option<NonZero<u16>>,
+    sigv4: Option<NonZero<u16>>,
 }
 
 impl RawPorts {
@@ -285,6 +314,7 @@ impl RawPorts {
             api: self.api.map_or(default.api, NonZero::get),
             peer: self.peer.map_or(default.peer, NonZero::get),
             probe: self.probe.map_or(default.probe, NonZero::get),
+            sigv4: self.sigv4.map(NonZero::get).or(default.sigv4),
         }
     }
 }

@@ -9,6 +9,7 @@ mod host;
 mod node_config;
 mod review;
 mod setup_file;
+mod terms;
 mod text;
 mod tool_config;
 
@@ -17,7 +18,8 @@ pub use host::Host;
 pub use node_config::{
     BackupLayout, backup_layout, differing_settings, node_config, read_domain_id, with_domain_id,
 };
-pub use review::{InitialValues, initial_values, review, review_edits};
+pub use review::{InitialValues, edited_keys, initial_values, review, review_edits};
 pub use setup_file::{SETUP_BYTES_MAX, SetupFile};
+pub use terms::{Issuer, IssuerKeys, Terms};
 pub use text::SetupError;
 pub use tool_config::{haproxy_config, prometheus_config};

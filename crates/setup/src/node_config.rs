@@ -31,6 +31,9 @@ pub fn node_config(description: &Description, node: &Node) -> String {
         let listener = table([("listen", listen(port)), ("advertise", advertise)]);
         config.insert(key.to_owned(), listener.into());
     }
+    if let Some(port) = node.ports.sigv4 {
+        config.insert("sigv4".to_owned(), table([("listen", listen(port))]).into());
+    }
     let mut probe = table([("listen", listen(node.ports.probe))]);
     if !node.listen.to_canonical().is_loopback() {
         probe.insert("allow_remote".to_owned(), true.into());

@@ -6,6 +6,8 @@ use toml::Value;
 
 use crate::description::Description;
 use crate::node_config::{BackupLayout, NAME_PLACEHOLDER, backup_layout};
+use crate::terms::{Issuer, IssuerKeys, Terms};
+use crate::tool_config::sigv4_port;
 
 /// The fields that only `operator init` reads, by name.
 pub type InitialValues = BTreeMap<String, String>;
@@ -38,6 +40,14 @@ pub fn review(description: &Description) -> Vec<String> {
             "backup.to: differs between the nodes, so `operator init` leaves the key journal off; give all nodes the same bucket and prefix"
                 .to_owned(),
         );
+    }
+    if description.terms.issuing_ca.as_ref().is_some_and(|ca| ca.people.is_empty()) {
+        warnings.push("issuing_ca: without `people`, one operator may get a credential that reads all data; see guides/people.md".to_owned());
+    }
+    if !description.terms.issuers.is_empty()
+        && description.nodes.iter().all(|node| sigv4_port(description, node).is_none())
+    {
+        warnings.push("issuers: no workload can log in without `ports.sigv4`".to_owned());
     }
     let of_nodes = description.nodes.iter().map(|node| &node.settings);
     for (key, value) in [&description.settings].into_iter().chain(of_nodes).flatten() {
@@ -86,16 +96,61 @@ pub fn initial_values(description: &Description) -> InitialValues {
         let roles: Vec<_> = client.roles.iter().map(|role| role.name()).collect();
         (format!("clients.{}", client.name), roles.join(","))
     });
-    fields.into_iter().map(|(key, value)| (key.to_owned(), value)).chain(clients).collect()
+    fields
+        .into_iter()
+        .map(|(key, value)| (key.to_owned(), value))
+        .chain(clients)
+        .chain(initial_terms(&description.terms))
+        .collect()
+}
+
+fn initial_terms(terms: &Terms) -> InitialValues {
+    let mut values = InitialValues::new();
+    if let Some(ca) = &terms.issuing_ca {
+        let lifetimes = [ca.client_lifetime_seconds, ca.node_lifetime_seconds];
+        values.insert(
+            "issuing_ca".to_owned(),
+            format!("{lifetimes:?} {} {:?} {:?}", ca.enrolment, ca.people, ca.tokens),
+        );
+    }
+    for Issuer { info, keys, trusts } in &terms.issuers {
+        let keys = match keys {
+            IssuerKeys::Fixed(file) => file.display().to_string(),
+            IssuerKeys::Followed(source, file) => {
+                format!("{} {} {}", source.url, source.age_seconds_max, file.display())
+            }
+        };
+        let trusts = trusts.clone().unwrap_or_default().to_message();
+        let value = format!(
+            "{} {} {keys} {} {:?} {}",
+            info.url, info.audience, trusts.rule, trusts.accounts, trusts.subject_prefix
+        );
+        values.insert(format!("issuers.{}", info.name), value);
+    }
+    for it in &terms.accounts {
+        values.insert(
+            format!("accounts.{}", it.name),
+            format!("{} {:?} {:?}", it.id, it.operators, it.keys_max),
+        );
+    }
+    values
+}
+
+/// The names of the values that differ from those of `operator init`.
+pub fn edited_keys(initial: &InitialValues, description: &Description) -> Vec<String> {
+    let current = initial_values(description);
+    let removed = initial.keys().filter(|key| !current.contains_key(*key));
+    let edited = current.keys().filter(|key| initial.get(*key) != current.get(*key));
+    edited.chain(removed).cloned().collect()
 }
 
 /// Warnings about the edits since `operator init`, which the cluster does not follow.
 pub fn review_edits(initial: &InitialValues, description: &Description) -> Vec<String> {
-    let current = initial_values(description);
-    let removed = initial.keys().filter(|key| !current.contains_key(*key));
-    let edited = current.keys().filter(|key| initial.get(*key) != current.get(*key));
     let warning = |key: &String| {
-        let remedy = match key.as_str() {
+        let remedy = match key.split('.').next().unwrap_or_default() {
+            "issuing_ca" => "use `conclave certificate ca enable`",
+            "issuers" => "use `conclave issuer`",
+            "accounts" => "use `conclave account`",
             "domain_name" | "account" => "the value is fixed for the life of the domain",
             "shares" => "use `conclave operator deal`",
             "regions" | "survive" | "home" => "use `conclave domain`",
@@ -103,7 +158,7 @@ pub fn review_edits(initial: &InitialValues, description: &Description) -> Vec<S
         };
         format!("{key}: the edit since `operator init` does not change the cluster; {remedy}")
     };
-    edited.chain(removed).map(warning).collect()
+    edited_keys(initial, description).iter().map(warning).collect()
 }
 
 #[cfg(test)]

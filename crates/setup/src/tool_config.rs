@@ -76,8 +76,11 @@ fn listen_section(name: &str, balancer: &Balancer, port: u16, servers: &[(&Node,
     text
 }
 
-/// The port for access keys, if the settings of `node` turn the port on.
-fn sigv4_port(description: &Description, node: &Node) -> Option<u16> {
+/// The port for access keys, if `node` has one.
+pub(crate) fn sigv4_port(description: &Description, node: &Node) -> Option<u16> {
+    if node.ports.sigv4.is_some() {
+        return node.ports.sigv4;
+    }
     let section = node.settings.get("sigv4").or(description.settings.get("sigv4"))?;
     let listen: SocketAddr = section.get("listen")?.as_str()?.parse().ok()?;
     Some(listen.port())

@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use conclave_kms::access::{EnrolmentRule, enable_ca_action};
-use conclave_pki::check_ca_chain;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::CaState;
 use conclave_proto::v1::{
-    CreateIssuingCaRequest, EnableIssuingCaRequest, GetIssuingCaRequest, GetIssuingCaResponse,
-    RetireIssuingCaRequest,
+    CreateIssuingCaRequest, GetIssuingCaRequest, GetIssuingCaResponse, RetireIssuingCaRequest,
 };
 use serde_json::json;
 
 use super::enrolments::Note;
 use crate::app::App;
 use crate::commands::operator::approvals::ApprovalArgs;
-use crate::commands::pki::ca_terms::{CaTermsArgs, describe_enrolment, describe_lifetimes};
+use crate::commands::pki::ca_terms::{
+    CaTermsArgs, describe_enrolment, describe_lifetimes, to_request,
+};
 use crate::error::CliError;
 use crate::files::{self, AtomicFile};
 use crate::output::{lines, or_dash, with_meta};
@@ -90,19 +90,8 @@ async fn enable(
 ) -> Result<(), CliError> {
     let client = app.client()?;
     let (chain, terms) = args.read_terms(path)?;
-    let chain_pem = chain.to_pem();
-    let ca_file = files::read_pem(&app.tls_files()?.ca)?;
-    check_ca_chain(&ca_file, &chain_pem, terms.node_lifetime_seconds != 0)
-        .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
-    let request = EnableIssuingCaRequest {
-        chain_pem,
-        client_lifetime_seconds: terms.client_lifetime_seconds,
-        node_lifetime_seconds: terms.node_lifetime_seconds,
-        enrolment: terms.enrolment.clone(),
-        people: terms.people.clone(),
-        tokens: terms.tokens.clone(),
-        approvals: approvals.collect_for(&[enable_ca_action(terms.clone())])?,
-    };
+    let mut request = to_request(app, path, &chain, &terms)?;
+    request.approvals = approvals.collect_for(&[enable_ca_action(terms.clone())])?;
     let reply = app.wait("enabling the CA", client.enable_issuing_ca(request)).await?;
     let alone = list_lone_enrolments(app, &terms.enrolment).await;
     let json = json!({

@@ -210,7 +210,7 @@ impl<'a> CertificateFolder<'a> {
     }
 
     pub(super) fn request_path(&self, name: &str) -> PathBuf {
-        self.workspace.beside(&format!("{name}.csr"))
+        self.workspace.beside(format!("{name}.csr"))
     }
 
     fn certificate_path(&self, name: &str) -> PathBuf {

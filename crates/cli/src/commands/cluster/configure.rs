@@ -38,7 +38,11 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     let description = &workspace.description;
     let mut warnings = check_configs(&workspace)?;
     warnings.extend(review(description));
-    if let Some(initial) = workspace.load_initial_values()? {
+    let initial = workspace.load_initial_values()?;
+    if initial.is_none() {
+        warnings.extend(workspace.read_issuers()?.into_iter().flat_map(|issuer| issuer.warnings));
+    }
+    if let Some(initial) = initial {
         warnings.extend(review_edits(&initial, description));
     }
 
@@ -63,6 +67,9 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     folder.provide_client(&description.operator)?;
     for client in &description.clients {
         folder.provide_client(&client.name)?;
+    }
+    for name in description.terms.operators() {
+        folder.provide_client(&name.parse()?)?;
     }
     // Prometheus runs on another machine, so its key is never made here.
     if folder.request_path(MONITOR).exists() {

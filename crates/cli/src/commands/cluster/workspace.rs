@@ -1,9 +1,16 @@
 //! The description of a cluster, and the files beside the description.
 
+use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use conclave_input::{Limit, read_text};
-use conclave_setup::{DESCRIPTION_BYTES_MAX, Description, InitialValues, Node, initial_values};
+use conclave_input::{Limit, read_pem, read_text};
+use conclave_kms::identity::{
+    IdentityChange, IssuerTerms, KEY_SET_BYTES_MAX, KeySet, KeySource, TrustTerms,
+};
+use conclave_proto::v1::{IssuerInfo, PutIssuerRequest};
+use conclave_setup::{
+    DESCRIPTION_BYTES_MAX, Description, InitialValues, Issuer, IssuerKeys, Node, initial_values,
+};
 
 use crate::{error::CliError, files, output::printable, values::ShareScheme};
 
@@ -19,6 +26,15 @@ pub(crate) struct Workspace {
     path: PathBuf,
 }
 
+/// An issuer of the description, with the contents of its files.
+pub(crate) struct LoadedIssuer {
+    /// What the share holders sign.
+    pub(crate) change: IdentityChange,
+    /// Without their approvals.
+    pub(crate) request: PutIssuerRequest,
+    pub(crate) warnings: Vec<String>,
+}
+
 impl Workspace {
     /// Reads a description. A folder stands for its file `cluster.toml`.
     pub(crate) fn load(path: &Path) -> Result<Self, CliError> {
@@ -32,8 +48,8 @@ impl Workspace {
     }
 
     /// The path of a file beside the description.
-    pub(super) fn beside(&self, name: &str) -> PathBuf {
-        self.path.with_file_name(name)
+    pub(crate) fn beside(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.path.with_file_name(name.as_ref())
     }
 
     /// The folder of the generated files.
@@ -52,13 +68,55 @@ impl Workspace {
     }
 
     /// `None` before `operator init`.
-    pub(super) fn load_initial_values(&self) -> Result<Option<InitialValues>, CliError> {
+    pub(crate) fn load_initial_values(&self) -> Result<Option<InitialValues>, CliError> {
         let path = self.setup_dir().join(INITIAL_FILE);
         if !path.exists() {
             return Ok(None);
         }
         let text = read_text(&path, Limit::new("the initial values", DESCRIPTION_BYTES_MAX))?;
         serde_json::from_str(&text).map(Some).map_err(|error| refuse(&path, error))
+    }
+
+    pub(crate) fn read_issuers(&self) -> Result<Vec<LoadedIssuer>, CliError> {
+        let read = |issuer: &Issuer| {
+            self.read_issuer(issuer.clone())
+                .map_err(|error| self.refuse(format!("issuers.{}: {error}", issuer.info.name)))
+        };
+        self.description.terms.issuers.iter().map(read).collect()
+    }
+
+    fn read_issuer(
+        &self,
+        Issuer { info, keys, trusts }: Issuer,
+    ) -> Result<LoadedIssuer, Box<dyn Error>> {
+        let IssuerInfo { name, url, audience, .. } = info;
+        let issuer = IssuerTerms::parse(name.clone(), url.clone(), audience.clone())?;
+        let trust_terms = trusts.as_ref().map(TrustTerms::to_message);
+        let mut request =
+            PutIssuerRequest { name, url, audience, trust_terms, ..Default::default() };
+        let mut warnings = Vec::new();
+        let change = match keys {
+            IssuerKeys::Fixed(file) => {
+                let set = KeySet::parse(&read_text(
+                    &self.beside(&file),
+                    Limit::new("a JSON Web Key Set", KEY_SET_BYTES_MAX),
+                )?)?;
+                warnings.extend(
+                    set.skipped
+                        .iter()
+                        .map(|problem| format!("{}: {problem}, and is left out", file.display())),
+                );
+                request.jwks = set.to_json();
+                IdentityChange::PutIssuer { issuer, keys: set.keys }
+            }
+            IssuerKeys::Followed(mut source, ca_file) => {
+                read_pem(&self.beside(ca_file))?.as_str().clone_into(&mut source.ca_pem);
+                let source = KeySource::parse(&source)?;
+                request.key_source = Some(source.to_message());
+                IdentityChange::FollowIssuer { issuer, source }
+            }
+        };
+        Ok(LoadedIssuer { change: change.with_trust_terms(trusts), request, warnings })
     }
 
     /// The API addresses of all nodes.

@@ -91,7 +91,7 @@ impl ApprovalArgs {
 pub(crate) struct Hours(u64);
 
 impl Hours {
-    const DEFAULT: Self = Self(VALID_MS_DEFAULT / HOUR_MS);
+    pub(super) const DEFAULT: Self = Self(VALID_MS_DEFAULT / HOUR_MS);
 }
 
 impl FromStr for Hours {

@@ -49,6 +49,14 @@ impl NewSharesArgs {
     pub(crate) fn dir(&self) -> &Path {
         self.shares_out.as_deref().unwrap_or(Path::new("."))
     }
+
+    /// The files of the shares, whether or not they exist.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        let suffix = if self.recipients.is_empty() { "" } else { ".age" };
+        (1..=self.shares.total)
+            .map(|number| self.dir().join(format!("operator-share-{number}{suffix}")))
+            .collect()
+    }
 }
 
 /// Creates the directory and returns the paths for the shares. Fails if a file already exists.
@@ -61,10 +69,7 @@ pub(crate) fn share_paths(new_shares: &NewSharesArgs) -> Result<Vec<PathBuf>, Cl
             shares.total
         )));
     }
-    let suffix = if given == 0 { "" } else { ".age" };
-    let paths: Vec<PathBuf> = (1..=shares.total)
-        .map(|number| dir.join(format!("operator-share-{number}{suffix}")))
-        .collect();
+    let paths = new_shares.paths();
     if let Some(path) = paths.iter().find(|path| path.symlink_metadata().is_ok()) {
         return Err(CliError::Usage(format!(
             "{} exists already and was not changed; choose another directory with --shares-out",

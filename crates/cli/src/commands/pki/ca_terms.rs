@@ -6,20 +6,19 @@ use std::path::Path;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use conclave_input::time::DAY_SECS;
-use conclave_kms::access::{EnrolmentRule, TokenKind, enable_ca_action};
-use conclave_pki::PrincipalName;
+use conclave_kms::access::{
+    CLIENT_LIFETIME_SECONDS_DEFAULT, EnrolmentRule, LIFETIME_SECONDS, TokenKind, enable_ca_action,
+};
 use conclave_pki::issuing::IssuingChain;
+use conclave_pki::{PrincipalName, check_ca_chain};
 use conclave_proto::seal::EnableIssuingCa;
+use conclave_proto::v1::EnableIssuingCaRequest;
 use conclave_seal::approval::Action;
 
 use crate::app::App;
 use crate::error::CliError;
 use crate::files;
 use crate::time::{duration, parse_seconds};
-
-/// A renewal at half of this time leaves two weeks for a repair, and for the restore of a backup.
-const CLIENT_LIFETIME_SECONDS_DEFAULT: u32 = 30 * DAY_SECS;
 
 #[derive(Debug, Args)]
 pub(crate) struct CaTermsArgs {
@@ -94,6 +93,28 @@ impl CaTermsArgs {
     }
 }
 
+/// The request without its approvals. Checks that the caller's CA file trusts `chain`, which is from `path`.
+pub(crate) fn to_request(
+    app: &App,
+    path: &Path,
+    chain: &IssuingChain,
+    terms: &EnableIssuingCa,
+) -> Result<EnableIssuingCaRequest, CliError> {
+    let chain_pem = chain.to_pem();
+    let ca_file = files::read_pem(&app.tls_files()?.ca)?;
+    check_ca_chain(&ca_file, &chain_pem, terms.node_lifetime_seconds != 0)
+        .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
+    Ok(EnableIssuingCaRequest {
+        chain_pem,
+        client_lifetime_seconds: terms.client_lifetime_seconds,
+        node_lifetime_seconds: terms.node_lifetime_seconds,
+        enrolment: terms.enrolment.clone(),
+        people: terms.people.clone(),
+        tokens: terms.tokens.clone(),
+        approvals: Vec::new(),
+    })
+}
+
 /// The object of a sentence such as "The CA renews …".
 pub(crate) fn describe_lifetimes(terms: &EnableIssuingCa) -> String {
     let clients = duration(terms.client_lifetime_seconds);
@@ -145,6 +166,6 @@ fn describe_rule(terms: &EnableIssuingCa) -> String {
 
 fn lifetime(text: &str) -> Result<u32, String> {
     let seconds = parse_seconds(text)?;
-    let is_allowed = (10..=398 * DAY_SECS).contains(&seconds);
+    let is_allowed = LIFETIME_SECONDS.contains(&seconds);
     is_allowed.then_some(seconds).ok_or("write 10s to 398d".to_owned())
 }

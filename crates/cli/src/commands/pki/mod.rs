@@ -254,19 +254,31 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
     })
 }
 
-fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
-    let ca = load_ca(&args.dir)?;
-    let request = CertificateRequest::from_pem(&read_pem_text(&args.request)?)?;
-    let sign = |days| ca.sign_issuing_ca(&request, args.nodes, days, SystemTime::now());
-    let certificate = match (sign(args.days.unwrap_or(ISSUING_CA_DAYS_DEFAULT)), args.days) {
+/// Signs the request of an issuing CA with the root in `dir`. Without `days`, it ends no later than the root.
+pub(crate) fn sign_issuing_ca(
+    dir: &Path,
+    request_pem: &str,
+    for_nodes: bool,
+    days: Option<u32>,
+) -> Result<String, CliError> {
+    let ca = load_ca(dir)?;
+    let request = CertificateRequest::from_pem(request_pem)?;
+    let sign = |days| ca.sign_issuing_ca(&request, for_nodes, days, SystemTime::now());
+    Ok(match (sign(days.unwrap_or(ISSUING_CA_DAYS_DEFAULT)), days) {
         (Err(IssueError::OutlivesCa { days_left: days @ 1.., .. }), None) => {
             sign(u32::try_from(days).unwrap_or(DAYS_MAX))?
         }
         (signed, _) => signed?,
-    };
+    })
+}
+
+fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
+    let certificate =
+        sign_issuing_ca(&args.dir, &read_pem_text(&args.request)?, args.nodes, args.days)?;
     let node_flag = if args.nodes { " --node-lifetime 90d" } else { "" };
     let next = format!(
-        "Next, with k approvals: conclave certificate ca enable --in {}{node_flag} --enrolment two-person",
+        "Next, with k approvals: conclave certificate ca enable --in {}{node_flag} --enrolment two-person\n\
+         If `conclave operator init` has written the request, copy the file into its folder setup instead, and repeat that command.",
         args.out.display()
     );
     write_ca_certificate(app, &args.out, &certificate, &next)

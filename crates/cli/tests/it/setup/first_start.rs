@@ -12,7 +12,7 @@ use crate::harness::{LONG, json, wait_for};
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 /// Ends its process, also after a failed assertion.
-struct Server(Child);
+pub(super) struct Server(pub(super) Child);
 
 impl Drop for Server {
     fn drop(&mut self) {

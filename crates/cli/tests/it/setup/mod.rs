@@ -4,3 +4,4 @@ mod description;
 mod first_start;
 mod install;
 mod site;
+mod terms;

@@ -1,10 +1,20 @@
 //! The rule for enrolment, which k operators choose for the issuing CA.
 
+use std::ops::RangeInclusive;
+
+use conclave_input::time::DAY_SECS;
 use conclave_proto::{record, seal, v1};
 use conclave_seal::approval::Action;
 
 use crate::model::refusal::bounds::truncated;
 use crate::model::refusal::invalid::Invalid;
+
+/// The lifetimes of issued certificates. The longest is the limit of browsers and of Apple's TLS stack.
+pub const LIFETIME_SECONDS: RangeInclusive<u32> = 10..=398 * DAY_SECS;
+/// A renewal at half of this time leaves two weeks for a repair, and for the restore of a backup.
+pub const CLIENT_LIFETIME_SECONDS_DEFAULT: u32 = 30 * DAY_SECS;
+/// The most people in one set of terms. Each takes a guard and a write of one transaction.
+pub const PEOPLE_MAX: usize = 20;
 
 /// Who must agree to a new credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,7 +15,10 @@ pub use super::built_in_role::BuiltInRole;
 pub use approval::{approval_message, verify_approval};
 pub use built_in::{built_in_role, default_key_policy};
 pub(crate) use enrolment::enrolment_info;
-pub use enrolment::{EnrolmentRule, TokenKind, enable_ca_action, join_fingerprints, mark_action};
+pub use enrolment::{
+    CLIENT_LIFETIME_SECONDS_DEFAULT, EnrolmentRule, LIFETIME_SECONDS, PEOPLE_MAX, TokenKind,
+    enable_ca_action, join_fingerprints, mark_action,
+};
 pub use facts::{Facts, KeyFacts, MEMBER_REGION};
 pub use meaning::deny_meaning;
 pub use role::Role;

@@ -4,7 +4,6 @@
 //! it the active key. No response and no audit entry contains a key.
 
 use conclave_audit::parameters::{MARKED, TWO_PERSON_ENROLMENT};
-use conclave_input::time::DAY_SECS;
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
 use conclave_proto::CaState;
 use conclave_proto::record;
@@ -17,14 +16,10 @@ use crate::engine::authorize::use_operator_approvals;
 use crate::engine::context::RequestContext;
 use crate::engine::reads::ISSUING_CA;
 use crate::engine::request::{Request, RequestKind};
-use crate::model::access::{EnrolmentRule, TokenKind, enable_ca_action};
+use crate::model::access::{EnrolmentRule, LIFETIME_SECONDS, TokenKind, enable_ca_action};
 use crate::model::certificate_family::unix_ms;
 use crate::model::refusal::bounds::{check_len, check_number, truncated};
 use crate::operations::prelude::*;
-
-const LIFETIME_SECONDS_MIN: u32 = 10;
-/// The limit of browsers and of Apple's TLS stack for server certificates.
-const LIFETIME_SECONDS_MAX: u32 = 398 * DAY_SECS;
 
 #[derive(Debug)]
 pub(crate) struct CreateIssuingCa;
@@ -70,7 +65,7 @@ impl EnableIssuingCa {
         let chain = IssuingChain::parse(&request.chain_pem)?;
         let check_lifetime = |field, seconds: u32| {
             let seconds = seconds.try_into().unwrap_or(i32::MAX);
-            check_number(field, seconds, LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX)
+            check_number(field, seconds, *LIFETIME_SECONDS.start(), *LIFETIME_SECONDS.end())
         };
         check_lifetime("clientLifetimeSeconds", request.client_lifetime_seconds)?;
         if request.node_lifetime_seconds != 0 {

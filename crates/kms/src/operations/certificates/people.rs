@@ -3,13 +3,10 @@
 
 use conclave_proto::record;
 
-use crate::model::access::{BuiltInRole, EnrolmentRule, TokenKind};
+use crate::model::access::{BuiltInRole, EnrolmentRule, PEOPLE_MAX, TokenKind};
 use crate::model::principal::PrincipalName;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
-
-/// Each takes a guard and a write of one transaction.
-const PEOPLE_MAX: usize = 20;
 
 /// Returns the names as the operators sign them.
 pub(super) fn parse_people(mut names: Vec<String>, rule: &str) -> Result<Vec<String>, Refusal> {

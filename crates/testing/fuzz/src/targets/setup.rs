@@ -31,6 +31,10 @@ survive = "standby"
 balancer = { name = "kms.example.test", addresses = ["192.0.2.9"] }
 seal = { type = "pkcs11", pkcs11 = { module = "/m.so", token_label = "{node}", pin_file = "pin" } }
 settings.audit.files = [{ name = "files", dir = "/var/log/{node}" }]
+ports.sigv4 = 7443
+issuing_ca = { node_lifetime = "90d", people = ["alice", "app"], tokens = ["machines"] }
+accounts.pay = { id = "222222222222", operators = ["pay.ada", "pay.ben"] }
+issuers.ci = { url = "https://ci.test", audience = "kms", keys = "k", trusts = "two-person", subject_prefix = "{account}:" }
 nodes = [
   { name = "n1", address = "2001:db8::1", region = "paris", ports.api = 443 },
   { name = "n2", address = "n2.example.test", region = "frankfurt", seal.pkcs11.iv = "token" },
