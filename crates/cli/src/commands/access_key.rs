@@ -8,6 +8,7 @@ use conclave_proto::v1::{
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::commands::scope::Scope;
 use crate::{
     app::App,
     commands::principal::all_principals,
@@ -105,7 +106,8 @@ async fn list(app: &App, all: bool) -> Result<(), CliError> {
             rows.push([id, name, utc(key.created_ms), expiry]);
         }
     }
-    app.show(&json!({ "access_keys": listed }), |out| {
+    let scope = if all { Scope::of_records(app).await? } else { Scope::WHOLE };
+    scope.show(app, json!({ "access_keys": listed }), |out| {
         writeln!(out, "{}", table(["ID", "PRINCIPAL", "CREATED", "EXPIRES"], rows))
     })
 }

@@ -8,6 +8,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
+use crate::commands::scope::Scope;
 use crate::{
     app::App,
     error::CliError,
@@ -88,13 +89,18 @@ async fn list(app: &App, client: &Client, key: OptionalKeyArg) -> Result<(), Cli
     // The service returns aliases in storage order, which looks random.
     aliases.sort_by(|a, b| a.alias_name.cmp(&b.alias_name));
     let listed: Vec<Value> = aliases.iter().map(to_json).collect();
-    app.show(&json!({ "aliases": listed, "read_index": read_index }), |out| {
-        let rows = aliases.iter().map(|alias| {
-            let [created, updated] = [alias.creation_date_ms, alias.last_updated_date_ms].map(utc);
-            [alias.alias_name.clone(), alias.target_key_id.clone(), created, updated]
-        });
-        writeln!(out, "{}", table(["ALIAS", "KEY ID", "CREATED", "UPDATED"], rows))
-    })
+    Scope::of_records(app).await?.show(
+        app,
+        json!({ "aliases": listed, "read_index": read_index }),
+        |out| {
+            let rows = aliases.iter().map(|alias| {
+                let [created, updated] =
+                    [alias.creation_date_ms, alias.last_updated_date_ms].map(utc);
+                [alias.alias_name.clone(), alias.target_key_id.clone(), created, updated]
+            });
+            writeln!(out, "{}", table(["ALIAS", "KEY ID", "CREATED", "UPDATED"], rows))
+        },
+    )
 }
 
 fn to_json(alias: &AliasListEntry) -> Value {

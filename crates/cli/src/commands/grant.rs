@@ -9,6 +9,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
+use crate::commands::scope::Scope;
 use crate::{
     app::App,
     commands::principal::warn_of_unknown_names,
@@ -151,7 +152,7 @@ async fn list(
         ..ListGrantsRequest::default()
     };
     let grants = app.wait("listing", all_pages(client, request)).await?;
-    show(app, &grants.items, grants.read_index)
+    show(app, &Scope::WHOLE, &grants.items, grants.read_index)
 }
 
 async fn list_retirable(
@@ -165,12 +166,17 @@ async fn list_retirable(
         ..ListRetirableGrantsRequest::default()
     };
     let grants = app.wait("listing", all_pages(client, request)).await?;
-    show(app, &grants.items, grants.read_index)
+    show(app, &Scope::of_records(app).await?, &grants.items, grants.read_index)
 }
 
-fn show(app: &App, grants: &[GrantListEntry], read_index: u64) -> Result<(), CliError> {
+fn show(
+    app: &App,
+    scope: &Scope,
+    grants: &[GrantListEntry],
+    read_index: u64,
+) -> Result<(), CliError> {
     let listed: Vec<Value> = grants.iter().map(to_json).collect();
-    app.show(&json!({ "grants": listed, "read_index": read_index }), |out| {
+    scope.show(app, json!({ "grants": listed, "read_index": read_index }), |out| {
         let row = |grant: &GrantListEntry| {
             [
                 grant.grant_id.clone(),

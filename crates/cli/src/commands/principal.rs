@@ -11,6 +11,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
+use crate::commands::scope::Scope;
 use crate::{
     app::App,
     commands::certificate::enrolments::Note,
@@ -161,7 +162,9 @@ async fn list(app: &App) -> Result<(), CliError> {
     let listed: Vec<Value> = principals.iter().map(to_json).collect();
     let open = Note::open_tokens(app, |_| true).await;
     let json = json!({ "principals": listed, "read_index": read_index, "open_tokens": open.json });
-    app.show(&json, |out| write!(out, "{}\n{}", rows(&principals), open.text))
+    Scope::of_records(app)
+        .await?
+        .show(app, json, |out| write!(out, "{}\n{}", rows(&principals), open.text))
 }
 
 /// Warns of names in a grant or a key policy that no principal or role has.

@@ -85,7 +85,7 @@ export function keysView(visit) {
     return [
       h("div.heading", {}, total && h("strong", {}, total), reset),
       notes(...page.notes, page.items.some((key) => key.copies.length > 1) && LOCAL_USE),
-      keyTable(page.items, isFiltered || marker ? "No key on this page matches." : "There are no keys yet."),
+      keyTable(page.items, isFiltered || marker ? "No key on this page matches." : "Your account has no keys yet."),
       pager(visit, page.next, keysAsCsv(page.items)),
       page.command && commandBlock(page.command),
     ];

@@ -53,7 +53,8 @@ pub(crate) async fn run(app: &App, command: ApprovalCommand) -> Result<(), CliEr
         ApprovalCommand::List => {
             let requests = app.wait("listing", fetch(&reader, "")).await?;
             let listed: Value = requests.iter().map(OpenRequest::to_json).collect();
-            app.show(&json!({ "requests": listed }), |out| {
+            app.print_warning("This covers your own requests, and those that you may approve.");
+            app.show(&json!({ "requests": listed, "scope": "own-and-approvable" }), |out| {
                 let header = ["ID", "REQUESTER", "ACTION", "RESOURCES", "APPROVALS", "EXPIRES"];
                 writeln!(out, "{}", table(header, requests.iter().map(OpenRequest::to_row)))
             })

@@ -13,6 +13,7 @@ use super::{
     manifest::{policy_name, read_policies},
     review::warn_about_role,
 };
+use crate::commands::scope::Scope;
 use crate::{
     app::App,
     commands::identity::{
@@ -98,7 +99,7 @@ pub(crate) async fn run(app: &App, command: RoleCommand) -> Result<(), CliError>
             let reply = app.wait("creating the role", client.create_role(request)).await?;
             show_change(app, &reply, &role, "created", &warnings)
         }
-        RoleCommand::List => list(app, &app.wait("listing", all_roles(&client)).await?),
+        RoleCommand::List => list(app, &app.wait("listing", all_roles(&client)).await?).await,
         RoleCommand::Show { role } => show(app, &find(app, &client, &role).await?),
         RoleCommand::Trust(args) => {
             trust::add(app, &find(app, &client, &args.subjects.role).await?, args).await
@@ -185,15 +186,20 @@ fn show_change<T>(
     app.show(&with_meta(json, reply), |out| writeln!(out, "{verb} role {role}"))
 }
 
-fn list(app: &App, roles: &[RoleInfo]) -> Result<(), CliError> {
-    app.show(&json!({ "roles": roles.iter().map(to_json).collect::<Value>() }), |out| {
-        let rows = roles.iter().map(|role| {
-            let policies: Vec<&str> = role.policies.keys().map(String::as_str).collect();
-            let policies = if role.built_in { "(built in)".into() } else { policies.join(", ") };
-            [role.name.clone(), or_dash(&policies), or_dash(&role.description)]
-        });
-        writeln!(out, "{}", table(["NAME", "POLICIES", "DESCRIPTION"], rows))
-    })
+async fn list(app: &App, roles: &[RoleInfo]) -> Result<(), CliError> {
+    Scope::of_records(app).await?.show(
+        app,
+        json!({ "roles": roles.iter().map(to_json).collect::<Value>() }),
+        |out| {
+            let rows = roles.iter().map(|role| {
+                let policies: Vec<&str> = role.policies.keys().map(String::as_str).collect();
+                let policies =
+                    if role.built_in { "(built in)".into() } else { policies.join(", ") };
+                [role.name.clone(), or_dash(&policies), or_dash(&role.description)]
+            });
+            writeln!(out, "{}", table(["NAME", "POLICIES", "DESCRIPTION"], rows))
+        },
+    )
 }
 
 fn show(app: &App, role: &RoleInfo) -> Result<(), CliError> {

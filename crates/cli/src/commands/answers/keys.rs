@@ -10,6 +10,7 @@ use conclave_proto::v1::StatusResponse;
 use serde_json::json;
 
 use super::print::CsvArg;
+use crate::commands::scope::Scope;
 use crate::{
     app::{App, progress::Progress},
     commands::status::current_status,
@@ -47,6 +48,7 @@ pub(crate) async fn inventory(app: &App, format: &CsvArg) -> Result<(), CliError
     let (inventory, _) = read_keys(app, &app.client_without_request_id()?, None).await?;
     let mut json = json!(inventory);
     json["complete"] = json!(inventory.unreadable.is_empty());
+    let json = Scope::of_records(app).await?.state(app, json);
     format.show(app, json, &inventory.to_table())
 }
 

@@ -19,6 +19,7 @@ use super::{
     keys::{read_keys, read_model},
     print::CsvArg,
 };
+use crate::commands::scope::Scope;
 use crate::{
     app::{App, progress::Progress},
     commands::status::current_status,
@@ -99,6 +100,7 @@ pub(crate) async fn usage(app: &App, args: UsageArgs) -> Result<(), CliError> {
         notes.push("No entry matches; check the name with `conclave principal list`.".to_owned());
     }
     let json = json!({ "since_ms": since_ms, "until_ms": until_ms, "rows": rows, "complete": coverage.is_complete(since_ms) });
+    let json = Scope::of_log(app).await?.state(app, json);
     args.format.show(app, json, &UsageRow::to_table(&rows).with_notes(&notes))
 }
 
@@ -114,6 +116,7 @@ pub(crate) async fn unused(app: &App, args: &UnusedArgs) -> Result<(), CliError>
     let gaps = [coverage.notes(since_ms), inventory.notes()].concat();
     let young = TooYoung::count(&model, &inventory, since_ms);
     let json = json!({ "since_ms": since_ms, "unused": items, "too_young": young, "complete": gaps.is_empty() });
+    let json = Scope::of_records(app).await?.state(app, json);
     args.format.show(app, json, &UnusedItem::to_table(&items, young).with_notes(&gaps))
 }
 
@@ -135,6 +138,7 @@ pub(crate) async fn unusual(app: &App, args: &UnusualArgs) -> Result<(), CliErro
     }
     let mut json = json!(unusual);
     json["complete"] = json!(coverage.is_complete(start_ms) && unusual.days_not_judged == 0);
+    let json = Scope::of_log(app).await?.state(app, json);
     args.format.show(app, json, &unusual.to_table().with_notes(&coverage.notes(start_ms)))
 }
 

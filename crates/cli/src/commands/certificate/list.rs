@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::enrolments::Note;
 use crate::app::App;
+use crate::commands::scope::Scope;
 use crate::error::CliError;
 use crate::output::table;
 use crate::time::{FutureTime, now_ms, utc};
@@ -61,7 +62,8 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     // An unknown expiry comes last.
     certificates.sort_by_cached_key(|it| (it.not_after_ms.wrapping_sub(1), it.name.clone()));
     let listed: Vec<Value> = certificates.iter().map(to_json).collect();
-    app.show(&json!({ "certificates": listed }), |out| {
+    let scope = if !args.all_accounts { Scope::of_records(app).await? } else { Scope::WHOLE };
+    scope.show(app, json!({ "certificates": listed }), |out| {
         let header = ["PRINCIPAL", "SERIAL", "EXPIRES", "LAST USE", "STATE"];
         writeln!(out, "{}", table(header, certificates.iter().map(to_row)))?;
         let open: Vec<_> = certificates.iter().filter_map(OpenToken::new).collect();

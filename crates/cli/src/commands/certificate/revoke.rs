@@ -209,8 +209,8 @@ async fn find_owner(app: &App, serial: &str) -> Result<(String, String), CliErro
     match &found[..] {
         [only] => Ok((only.kind.clone(), only.name.clone())),
         [] => Err(CliError::NotDone(format!(
-            "the domain has not seen a certificate {serial}; compare with `conclave certificate \
-             list --all`, or give --file, or give --principal NAME --unseen"
+            "the domain has not seen a certificate {serial} in your account; compare with `conclave \
+             certificate list --all`, or give --file, or give --principal NAME, if need be with --unseen"
         ))),
         several => {
             let owners: Vec<_> = several.iter().map(|it| owner(&it.kind, &it.name)).collect();

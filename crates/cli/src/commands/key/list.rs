@@ -12,6 +12,7 @@ use conclave_proto::v1::{FoundKey, KeyListEntry, KeyMetadata, ListKeysRequest};
 use serde_json::{Value, json};
 
 use super::search::{SearchArgs, read_pages};
+use crate::commands::scope::Scope;
 use crate::{
     app::{App, progress::Progress},
     error::CliError,
@@ -46,19 +47,26 @@ pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(
     if args.ids_only {
         let listed: Vec<Value> =
             keys.iter().map(|key| json!({ "key_id": key.key_id, "arn": key.key_arn })).collect();
-        return app.show(&json!({ "keys": listed, "read_index": read_index }), |out| {
-            let rows = keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
-            writeln!(out, "{}", table(["KEY ID", "ARN"], rows))
-        });
+        return Scope::of_records(app).await?.show(
+            app,
+            json!({ "keys": listed, "read_index": read_index }),
+            |out| {
+                let rows = keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
+                writeln!(out, "{}", table(["KEY ID", "ARN"], rows))
+            },
+        );
     }
     let client = app.client_without_request_id()?;
+    let scope = Scope::of_records(app).await?.state_in_parts(app);
     match app.output() {
         Format::Table => print_table(app, &client, &keys).await,
-        Format::Json => match stream_json(&client, &keys, read_index, stdout_for_json()).await {
-            // A reader such as `head` has read enough.
-            Err(CliError::Stdout(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-            result => result,
-        },
+        Format::Json => {
+            match stream_json(&client, &keys, read_index, &scope, stdout_for_json()).await {
+                // A reader such as `head` has read enough.
+                Err(CliError::Stdout(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+                result => result,
+            }
+        }
     }
 }
 
@@ -79,7 +87,7 @@ async fn run_search(app: &App, args: &ListArgs, query: &KeyQuery) -> Result<(), 
         "aliases_hidden": found.aliases_hidden,
         "read_index": found.read_index,
     });
-    app.show(&json, |out| {
+    Scope::of_records(app).await?.show(app, json, |out| {
         if args.ids_only {
             let rows = found.keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
             return writeln!(out, "{}", table(["KEY ID", "ARN"], rows));
@@ -132,6 +140,7 @@ async fn stream_json(
     client: &Client,
     keys: &[KeyListEntry],
     read_index: u64,
+    scope: &str,
     mut out: impl Write,
 ) -> Result<(), CliError> {
     let mut text = r#"{"keys":["#.to_owned();
@@ -143,7 +152,7 @@ async fn stream_json(
         }
         out.write_all(std::mem::take(&mut text).as_bytes()).map_err(CliError::Stdout)?;
     }
-    writeln!(out, r#"{text}],"read_index":{read_index}}}"#).map_err(CliError::Stdout)
+    writeln!(out, r#"{text}],"read_index":{read_index}{scope}}}"#).map_err(CliError::Stdout)
 }
 
 /// The columns depend on every key, so the table keeps its rows, and shows the progress.

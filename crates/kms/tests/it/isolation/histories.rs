@@ -1,22 +1,26 @@
 //! What one account does never changes a response in another, unless both name each other.
 //!
-//! A history is a random sequence of requests by the principals of two accounts. It runs on a common
-//! domain, and each account's part also runs on a domain in which the other account does nothing.
-//! Each response must be the same in both, byte for byte, and so must each refusal.
+//! A history is a random sequence of requests by the principals and sessions of two accounts. It runs on
+//! a common domain, and each account's part also runs on a domain in which the other account does nothing.
+//! Each response must be the same in both, byte for byte, and so must each refusal. In the end, each
+//! account's listings must show all that it has made.
 //!
 //! [`Seeds`] has the variables that choose other seeds.
 
 use std::collections::BTreeSet;
 
 use conclave_crypto::SeededEntropy;
-use conclave_kms::{Refusal, Request, Response};
+use conclave_kms::{Caller, Refusal, Request, Response};
 use conclave_seeds::Seeds;
 use conclave_store::MemoryStore;
 use prost::Message;
 
+use super::completeness::Inventory;
 use super::moves::{Mover, Naming, RevealedIds, below};
 use super::*;
-use crate::common::{NOW_MS, caller};
+use crate::authorization::identity::token;
+use crate::common::approvals::{Signer, approval_id};
+use crate::common::{CallResult, caller};
 
 /// The short form has each pair of accounts with each way of naming.
 const HISTORIES: u64 = 8;
@@ -38,6 +42,9 @@ fn no_request_of_one_account_changes_a_response_in_another() {
     }
     // Requests that all fail for trivial reasons would prove nothing.
     assert!(!seeds.expects_coverage() || search.succeeded.len() >= 35, "{:?}", search.succeeded);
+    for wanted in ["AddTrust", "Approve", "RequestTrustPlan", "in a session"] {
+        assert!(!seeds.expects_coverage() || search.succeeded.contains(wanted), "{wanted}");
+    }
 }
 
 #[test]
@@ -52,77 +59,154 @@ fn the_search_sees_the_other_account_once_both_name_each_other() {
 struct Search {
     service: Service,
     start: MemoryStore,
+    start_ms: u64,
     succeeded: BTreeSet<&'static str>,
+}
+
+/// The domains of one history.
+struct History {
+    common: MemoryStore,
+    alone: [MemoryStore; 2],
+    made: [Inventory; 2],
+    known: RevealedIds,
+    /// Determines the request id and the randomness of the next decision.
+    number: u64,
 }
 
 impl Search {
     fn new() -> Self {
-        let service = three_teams();
-        Self { start: service.store.clone(), service, succeeded: BTreeSet::new() }
+        let service = three_teams_with_terms();
+        Self {
+            start: service.store.clone(),
+            start_ms: service.now_ms,
+            service,
+            succeeded: BTreeSet::new(),
+        }
     }
 
     /// Returns the first difference.
     fn run(&mut self, seed: u64, namings: [Naming; 2]) -> Result<(), String> {
         let teams = PAIRS[seed as usize % 2];
+        let signers = teams.map(|team| Signer::new(&team.name("otto")));
         let mut random = SeededEntropy::from_number(seed);
-        let mut known = RevealedIds::default();
-        let mut common = self.start.clone();
-        let mut alone = [self.start.clone(), self.start.clone()];
-        self.service.now_ms = NOW_MS;
+        self.service.now_ms = self.start_ms;
+        let history = &mut History {
+            common: self.start.clone(),
+            alone: [self.start.clone(), self.start.clone()],
+            made: teams.map(|team| self.list(&self.start.clone(), team, &Inventory::new())),
+            known: RevealedIds::default(),
+            number: seed << 16,
+        };
         for at in (0..2).filter(|at| namings[*at].in_roles) {
             let statements = [allow_resource(&teams[1 - at].kms_arn("*"))];
             let attach = [("partner".to_owned(), policy(&statements))].into();
             let update = v1::UpdateRoleRequest { name: "all".into(), attach, ..Default::default() };
-            let request = update.try_into().unwrap();
-            for store in [&mut common, &mut alone[at]] {
-                self.send(store, &teams[at].name("olga"), &request, u64::MAX).unwrap();
-            }
+            self.compare(
+                history,
+                at,
+                &caller(&teams[at].name("olga"), "-"),
+                &update.try_into().unwrap(),
+            )?
+            .reply
+            .unwrap();
         }
+        let mut sessions = [None, None];
         for step in 0..STEPS {
             self.service.now_ms += 1_000;
             if step % 70 == 69 {
                 self.service.now_ms += WEEK_MS;
-                alone.iter_mut().chain([&mut common]).for_each(|store| self.run_scheduler(store));
+                history
+                    .alone
+                    .iter_mut()
+                    .chain([&mut history.common])
+                    .for_each(|store| self.run_scheduler(store));
+                sessions = [None, None];
             }
             let at = below(&mut random, 2);
+            if below(&mut random, 8) == 0 {
+                let role = teams[at].iam_arn(["role/all", "role/key-user"][below(&mut random, 2)]);
+                let claims = json!({ "exp": self.service.now_ms / 1000 + 600 });
+                let (subject, login) = self.service.assume_request(&role, &token(1, claims));
+                if let Ok(Response::AssumeRoleWithWebIdentity(reply)) =
+                    self.compare(history, at, &subject, &login)?.reply
+                {
+                    sessions[at] = self.service.session_caller(&reply.session_token);
+                }
+            }
             let mut mover = Mover {
                 own: teams[at],
                 other: teams[1 - at],
                 naming: namings[at],
-                known: &known,
+                known: &history.known,
                 random: &mut random,
             };
             let Ok(request) = mover.request() else { continue };
-            let principal = mover.caller_for(&request);
-            let number = seed * STEPS + step;
-            let with_other = self.send(&mut common, &principal, &request, number);
-            let without_other = self.send(&mut alone[at], &principal, &request, number);
-            let [found, expected] = [&with_other, &without_other].map(observe);
-            if found != expected {
-                return Err(format!("step {step}: {principal} {request:?}\n{found}\n{expected}"));
+            let principal = caller(&mover.caller_for(&request), "-");
+            let sender =
+                sessions[at].clone().filter(|_| below(&mut random, 4) == 0).unwrap_or(principal);
+            let result = self.compare(history, at, &sender, &request)?;
+            if result.entry.reason.contains("approval approve") {
+                let show =
+                    v1::ListApprovalsRequest { id: approval_id(result), ..Default::default() };
+                let colleague = self.service.holder(&signers[at].certificate);
+                let shown: v1::ListApprovalsResponse =
+                    self.compare(history, at, &colleague, &show.try_into().unwrap())?.response();
+                // The other account's person tries first. Some requests stay open.
+                for side in [1 - at, at].into_iter().take(1 + below(&mut random, 4)) {
+                    let approver = self.service.holder(&signers[side].certificate);
+                    self.compare(
+                        history,
+                        side,
+                        &approver,
+                        &signers[side].sign(&shown.requests[0]).try_into().unwrap(),
+                    )?;
+                    self.compare(history, at, &sender, &request)?;
+                }
             }
-            if let Ok(response) = with_other {
-                self.succeeded.insert(request.action().name());
-                known.learn(&response);
-            }
+        }
+        for (team, made) in teams.into_iter().zip(&history.made) {
+            assert_eq!(self.list(&history.common, team, made), *made, "CONCLAVE_SEED={seed}");
         }
         Ok(())
     }
 
-    /// The `number` determines the request id and the randomness of the decision.
-    fn send(
+    /// Sends a request of the account `at` to the common domain and to its own.
+    fn compare(
         &mut self,
-        store: &mut MemoryStore,
-        principal: &str,
+        history: &mut History,
+        at: usize,
+        sender: &Caller,
         request: &Request,
-        number: u64,
-    ) -> Result<Response, Refusal> {
-        self.service.entropy = SeededEntropy::from_number(number);
-        let caller = caller(principal, &format!("step-{number}"));
-        let plan = self.service.decide_over(store, &caller, request);
-        let outcome = store.commit(plan.body, self.service.now_ms);
-        assert!(matches!(outcome, conclave_store::Outcome::Committed(_)), "{outcome:?}");
-        plan.reply.map(without_log_positions)
+    ) -> Result<CallResult, String> {
+        history.number += 1;
+        let [with_other, without_other] =
+            [&mut history.common, &mut history.alone[at]].map(|store| {
+                self.service.entropy = SeededEntropy::from_number(history.number);
+                let request_id = caller("-", &format!("step-{}", history.number)).request_id;
+                std::mem::swap(&mut self.service.store, store);
+                let result =
+                    self.service.call_as(&Caller { request_id, ..sender.clone() }, request);
+                std::mem::swap(&mut self.service.store, store);
+                CallResult { reply: result.reply.map(without_log_positions), ..result }
+            });
+        let [found, expected] = [&with_other.reply, &without_other.reply].map(observe);
+        if found != expected {
+            return Err(format!("{} {request:?}\n{found}\n{expected}", sender.principal));
+        }
+        if let Ok(response) = &with_other.reply {
+            self.succeeded.insert(request.action().name());
+            self.succeeded.extend(sender.session.as_ref().map(|_| "in a session"));
+            history.known.learn(response);
+            completeness::update(&mut history.made[at], request.action(), &with_other.entry);
+        }
+        Ok(with_other)
+    }
+
+    fn list(&mut self, store: &MemoryStore, team: Team, expected: &Inventory) -> Inventory {
+        let auditor = caller(&team.name("aud"), "listing");
+        completeness::list(expected, |request| {
+            self.service.decide_over(store, &auditor, &request).reply.ok()
+        })
     }
 
     fn run_scheduler(&mut self, store: &mut MemoryStore) {

@@ -1,6 +1,7 @@
 //! Accounts are isolated from each other, and from the administration of the domain.
 
 mod actions;
+mod completeness;
 mod histories;
 mod moves;
 
@@ -88,5 +89,23 @@ fn three_teams() -> Service {
             service.must(&operator, create_principal(team.name(name), role));
         }
     }
+    service
+}
+
+/// The same, with the marked people `olga` and `otto` in each account, who approve its trusts.
+fn three_teams_with_terms() -> Service {
+    let mut service = three_teams();
+    service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
+    service.enable_new_ca();
+    let terms = service.terms_with_people(&[
+        "olga",
+        "otto",
+        "pay.olga",
+        "pay.otto",
+        "shop.olga",
+        "shop.otto",
+    ]);
+    service.must("olga", terms);
+    service.set_trust_terms("two-person", &[], "").reply.unwrap();
     service
 }

@@ -4,6 +4,8 @@ use conclave_crypto::{Entropy, SeededEntropy};
 use conclave_kms::{Refusal, Request, Response};
 
 use super::*;
+use crate::account_admin::plan_of;
+use crate::authorization::identity::{distrust, trust};
 use crate::common::{create_alias, decrypt, encrypt, pairs, tags, update_alias};
 use crate::stored_keys::fixtures as stored_keys;
 
@@ -24,6 +26,7 @@ pub(super) struct RevealedIds {
     access_keys: Vec<String>,
     stored_keys: Vec<String>,
     markers: Vec<String>,
+    approvals: Vec<v1::ApprovalRequestInfo>,
 }
 
 pub(super) struct Mover<'a> {
@@ -51,6 +54,7 @@ impl RevealedIds {
                 return self.stored_keys.push(it.stored_key_id.clone());
             }
             Response::ListKeys(it) => &it.next_marker,
+            Response::ListApprovals(it) => return self.approvals.extend(it.requests.clone()),
             Response::SearchKeys(it) => &it.next_marker,
             Response::ListAliases(it) => &it.next_marker,
             Response::ListGrants(it) => &it.next_marker,
@@ -77,6 +81,7 @@ impl Mover<'_> {
         let mut allowed = staff.filter(|(_, role)| roles.iter().any(|it| it.name() == *role));
         let name = match self.below(5) {
             0 => self.pick(&["olga", "ada", "ivy", "uma", "aud", "u0", "u1", "nobody"]),
+            _ if request.action().name().contains("Approval") => "otto",
             1 | 2 => "max",
             _ => allowed.next().map_or("max", |(name, _)| name),
         };
@@ -84,8 +89,9 @@ impl Mover<'_> {
     }
 
     pub(super) fn request(&mut self) -> Result<Request, Refusal> {
-        match self.below(11) {
+        match self.below(13) {
             0..3 => self.about_keys(),
+            11.. => self.about_trusts(),
             3..5 => self.about_data(),
             5..7 => self.about_names_and_grants(),
             7..9 => self.about_people(),
@@ -213,6 +219,26 @@ impl Mover<'_> {
             13 => v1::ResetMfaRequest { name }.try_into(),
             14 => v1::EndRoleRequest { principal: name, role }.try_into(),
             _ => v1::EnrollMfaRequest { nonce: vec![1; 16] }.try_into(),
+        }
+    }
+
+    fn about_trusts(&mut self) -> Result<Request, Refusal> {
+        let role = self.pick(&["all", "key-user", "r0"]);
+        let subject = self.pick(&["pod:a", "pod:*"]);
+        let id = self.pick_known(&self.known.approvals).unwrap_or_default().id;
+        match self.below(9) {
+            0..4 => v1::AddTrustRequest {
+                role: role.into(),
+                trust: Some(trust(subject)),
+                approvals: Vec::new(),
+            }
+            .try_into(),
+            4 => plan_of("r1", subject).try_into(),
+            5 => v1::RemoveTrustRequest { role: role.into(), ..distrust(subject) }.try_into(),
+            6 => v1::ListApprovalsRequest::default().try_into(),
+            7 => v1::ListApprovalsRequest { id, with_name_uses: true, ..Default::default() }
+                .try_into(),
+            _ => v1::DeleteApprovalRequest { id }.try_into(),
         }
     }
 

@@ -16,6 +16,7 @@ use self::{
     selection::{SelectedEntries, Selection},
 };
 use super::filters::{AuditTime, Period, TextFilters};
+use crate::commands::scope::Scope;
 use crate::{
     app::App,
     error::CliError,
@@ -103,6 +104,7 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
             )
         }));
     }
+    let printer = printer.with_scope(Scope::of_log(app).await?.state_in_parts(app));
     let entries = selection.into_entries(&client, request).await?;
     let out: Box<dyn Write + Send> = match app.output() {
         Format::Table => Box::new(stdout_for_text()),

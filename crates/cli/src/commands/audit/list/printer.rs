@@ -13,11 +13,17 @@ pub(super) struct Printer {
     /// The width of each column of the table.
     widths: [usize; HEADER.len()],
     has_entries: bool,
+    /// A further field of the JSON object, after a comma.
+    scope: String,
 }
 
 impl Printer {
     pub(super) fn new(format: Format) -> Self {
-        Self { format, widths: HEADER.map(str::len), has_entries: false }
+        Self { format, widths: HEADER.map(str::len), has_entries: false, scope: String::new() }
+    }
+
+    pub(super) fn with_scope(self, scope: String) -> Self {
+        Self { scope, ..self }
     }
 
     /// Makes room for an entry. Every entry must be measured before [`Self::begin`].
@@ -57,7 +63,12 @@ impl Printer {
         warnings: &[String],
     ) -> io::Result<()> {
         if self.format == Format::Json {
-            writeln!(out, r#"],"truncated":{is_truncated},"warnings":{}}}"#, json!(warnings))?;
+            writeln!(
+                out,
+                r#"],"truncated":{is_truncated},"warnings":{}{}}}"#,
+                json!(warnings),
+                self.scope
+            )?;
         }
         out.flush()
     }

@@ -3,6 +3,7 @@
 
 mod daily_work;
 mod mistakes;
+mod scopes;
 pub(crate) mod services;
 
 use std::fs;
