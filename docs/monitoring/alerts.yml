@@ -498,3 +498,13 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveauditshippingstalled"
           summary: "An audit target of {{ $labels.job }} acknowledges no events"
           description: "`conclave doctor` names the target and the cause. The nodes keep the events until the target is back."
+  - name: conclave-quotas
+    rules:
+      - alert: ConclaveQuotaNearlyUsed
+        expr: max by (job, account, quota) (conclave_quota_used_records / conclave_quota_max_records) >= 0.9
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavequotanearlyused"
+          summary: "The account {{ $labels.account }} of {{ $labels.job }} has used nine tenths of its {{ $labels.quota }}"
+          description: "At the limit, it can create no more. `conclave doctor` names the account and the next step."

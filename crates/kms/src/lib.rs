@@ -128,7 +128,7 @@ pub mod certificates {
 /// The further accounts, for the parts of a node outside a decision.
 pub mod accounts {
     pub use crate::engine::reads::account_lookups::{
-        count_accounts, find_caller_account, read_account_numbers,
+        count_accounts, find_caller_account, read_account_numbers, read_quotas,
     };
     pub use crate::model::account::suspension::suspended_since_ms;
 }

@@ -19,6 +19,7 @@ use super::kms_seals::{check_kms_seals, kms_failure};
 use super::nodes::check_nodes;
 use super::placement::check_placement;
 use super::problem::Problem;
+use super::quotas::check_quotas;
 use super::recovery_key::check_recovery_key;
 use super::status::{EMPTY_NODE_ADVICE, has_quorum};
 use crate::account::CallerAccount;
@@ -91,7 +92,7 @@ pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
                 "revoke any stolen credentials, and ask the first account's operators to resume it";
             ("account", vec![Problem::failure(Code::AccountSuspended, "", message, next)])
         });
-        return known.map(run).chain(suspension).collect();
+        return known.map(run).chain(suspension).chain(check_quotas(&seen.status)).collect();
     }
     // The status does not tell whether links or rules exist, so only a problem shows these checks.
     let optional = [findings::LINKS, findings::KEYS].map(|name| run((name, |_, _| {})));
@@ -99,7 +100,13 @@ pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
     let is_journal_on = journal::of(&seen.status).is_some_and(journal::is_on);
     let of_journal = Some(run((findings::JOURNAL, check_journal)));
     let of_journal = of_journal.filter(|(_, found)| is_journal_on || !found.is_empty());
-    CHECKS.map(run).into_iter().chain(of_journal).chain(optional).collect()
+    CHECKS
+        .map(run)
+        .into_iter()
+        .chain(of_journal)
+        .chain(optional)
+        .chain(check_quotas(&seen.status))
+        .collect()
 }
 
 fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {

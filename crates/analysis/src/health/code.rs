@@ -70,6 +70,7 @@ codes! {
     PolicyIneffective = "policy-ineffective",
     EnrolmentRuleMissing = "enrolment-rule-missing",
     AccountSuspended = "account-suspended",
+    QuotaNearlyUsed = "quota-nearly-used",
     SecondPersonMissing = "second-person-missing",
     AccessKeyExpiry = "access-key-expiry",
     AccessKeyWithoutExpiry = "access-key-without-expiry",

@@ -13,6 +13,7 @@ mod nodes;
 mod people;
 mod placement;
 mod problem;
+mod quotas;
 pub mod recovery_key;
 mod report;
 pub mod restart_readiness;

@@ -26,7 +26,7 @@ pub fn check_second_person<'a>(
     let (who, next_step) = match requires_marks {
         true => (
             "marked person",
-            "give a marked person a certificate or the role operator, or let the share holders approve `conclave principal mark NAME`",
+            "give a marked person a certificate or the role operator, or let the share holders approve `conclave principal mark NAME`. For a team's last operator, see --successor in `conclave certificate token --help`",
         ),
         false => (
             "operator or key administrator",

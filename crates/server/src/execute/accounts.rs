@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use conclave_api::error::RequestError;
 use conclave_kms::Caller;
-use conclave_kms::accounts::{count_accounts, find_caller_account, read_account_numbers};
+use conclave_kms::accounts::{
+    count_accounts, find_caller_account, read_account_numbers, read_quotas,
+};
 use conclave_proto::record::Account;
+use conclave_proto::v1::QuotaUse;
 use conclave_store::{Kind, RecordId, View};
 
 use crate::account_table::QuotaHolder;
@@ -48,6 +51,12 @@ pub(crate) fn count_further_accounts(hosted: &HostedDomain) -> u32 {
         true => look_up(hosted, count_accounts).unwrap_or_default(),
         false => 0,
     }
+}
+
+/// The quotas of the further account `only`, or else of all accounts. Empty at a sealed node.
+pub(crate) fn list_quotas(node: &Node, only: Option<&str>) -> Vec<QuotaUse> {
+    let Some(hosted) = node.hosted() else { return Vec::new() };
+    look_up(&hosted, |ctx| read_quotas(ctx, only)).unwrap_or_default()
 }
 
 /// Brings the [table of accounts](crate::account_table) up to date.

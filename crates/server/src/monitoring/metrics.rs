@@ -5,13 +5,14 @@
 
 use std::sync::atomic::Ordering;
 
-use conclave_proto::v1::FindingKind;
+use conclave_proto::v1::{FindingKind, QuotaUse};
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_transport::{Certificates, ListenerCounters};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
+use crate::execute::accounts::list_quotas;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::OrOmit;
 use crate::monitoring::audit_metrics::register_audit;
@@ -93,6 +94,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
         register_standby(&mut registry, &hosted);
         register_links(&mut registry, node);
         register_issuers(&mut registry, &hosted);
+        register_quotas(&mut registry, &list_quotas(node, None));
         register_domain_keys(&mut registry, &hosted);
         register_audit(&mut registry, node, &hosted);
     }
@@ -136,6 +138,23 @@ fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     for name in with_old_name("records_to_reencrypt_records") {
         optional_gauge(registry, name, "Records under older domain keys", left);
     }
+}
+
+fn register_quotas(registry: &mut Registry, quotas: &[QuotaUse]) {
+    let labels =
+        |it: &QuotaUse| [label("account", &it.account), label("quota", &it.quota)].concat();
+    gauges(
+        registry,
+        "quota_used_records",
+        "Keys, principals or roles of an account",
+        quotas.iter().map(|it| (labels(it), it.used)),
+    );
+    gauges(
+        registry,
+        "quota_max_records",
+        "The most that the account may have",
+        quotas.iter().map(|it| (labels(it), it.max)),
+    );
 }
 
 fn register_findings(registry: &mut Registry, node: &Node) {

@@ -43,7 +43,7 @@ use crate::admin::give_role::give_role;
 use crate::admin::policy_changes::list_policy_changes;
 use crate::admin::prove_share::prove_share;
 use crate::admin::root_key::{exclude_node, rotate_root};
-use crate::execute::accounts::count_further_accounts;
+use crate::execute::accounts::{count_further_accounts, list_quotas};
 use crate::execute::rate_limit::check_rate;
 use crate::execute::request::execute_request;
 use crate::membership::add::add_nodes;
@@ -260,10 +260,15 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<StatusResponse>, Status> {
         let mut status = cluster_status(&self.0, request.get_ref().local_only).await;
         match request.extensions().get::<FurtherAccount>() {
-            Some(FurtherAccount(account)) => status = reduce_status(status, account),
+            Some(FurtherAccount(account)) => {
+                status = reduce_status(status, account);
+                status.quotas = list_quotas(&self.0, Some(&account.id));
+            }
             None => {
                 let count = self.0.hosted().map(|hosted| count_further_accounts(&hosted));
                 status.further_accounts = count.unwrap_or_default();
+                status.quotas = list_quotas(&self.0, None);
+                status.quotas.retain(|it| it.account_name.is_empty() || it.is_nearly_used);
             }
         }
         Ok(Response::new(status))
