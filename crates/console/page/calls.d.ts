@@ -40,6 +40,7 @@ export interface Results {
   roles: Page<Role>;
   "roles/policies": Pair[];
   "roles/delete": null;
+  "roles/trust": null;
   "roles/distrust": null;
   certificates: Page<Certificate>;
   "certificates/token": { file: string; not_after_ms: number };
@@ -66,6 +67,9 @@ export interface Results {
     workload_step: Step;
   };
   "services/trust": Step[];
+  "services/workload": { rule: string; subject_prefix: string | null; pod: string | null };
+  "names/check": string;
+  team: { services: { name: string; roles: string[]; is_principal: boolean }[] | null; may_read_audit: boolean };
   "policies/show": string;
   "policies/check": { error: string | null; warnings: string[] };
   "policies/compare": { diff: string; warnings: string[] };
@@ -116,6 +120,9 @@ export interface Health {
   account: string | null;
   /** Such an account sees no links, drills, backups and receipts. */
   is_further_account: boolean;
+  /** The beginning of the names of its principals. Empty in the first account. */
+  name_prefix: string;
+  quotas: { quota: string; used: number; max: number; is_nearly_used: boolean }[];
   leader: string;
   no_quorum: string | null;
   is_unproven: boolean;
@@ -319,6 +326,7 @@ export interface Approval {
   id: string;
   digest: string;
   requester: string;
+  account: string;
   action: string;
   resources: string[];
   parameters: Pair[];
@@ -331,6 +339,7 @@ export interface Approval {
   requires_marks: boolean;
   consequences: string[];
   token: TokenTerms | null;
+  trust: { name: string; subject: string } | null;
 }
 
 export interface Entry {

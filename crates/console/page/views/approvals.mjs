@@ -3,12 +3,14 @@
 import { call } from "../server.mjs";
 import { openAction } from "../ui/action.mjs";
 import { h, replace } from "../ui/dom.mjs";
-import { count, shortResource, utc } from "../ui/format.mjs";
+import { count, utc } from "../ui/format.mjs";
 import { panel } from "../ui/panel.mjs";
 import { badge, button, chips, facts, link, mono, notes, notice, pairs, table } from "../ui/widgets.mjs";
+import { nameOf, readKeyNames } from "./audit/key-names.mjs";
 
 /** @import { Approval } from "../calls.d.ts" */
 /** @import { Visit } from "../ui/visit.mjs" */
+/** @import { KeyNames } from "./audit/key-names.mjs" */
 
 /**
  * @param {Visit} visit
@@ -21,12 +23,14 @@ export async function approvals(visit, options) {
       "An approval is a signature by your own certificate, which a team console never holds. Run `conclave console` or `conclave approval list` on your own machine.",
     );
   }
+  const requests = await call("approvals/list", {}, options);
+  const names = await readKeyNames(requests, options);
   return [
     table(
-      await call("approvals/list", {}, options),
+      requests,
       {
-        Requester: (it) => h("strong", {}, it.requester),
-        Action: (it) => [it.action, resourcesOf(it).map((resource) => h("p.note", {}, mono(shortResource(resource))))],
+        Requester: (it) => [h("strong", {}, it.requester), h("p.note", {}, `Account ${it.account}`)],
+        Action: (it) => [it.action, resourcesOf(it).map((resource) => h("p.note", {}, mono(nameOf(names, resource))))],
         Approvals: (it) =>
           h(
             "div.row",
@@ -39,9 +43,9 @@ export async function approvals(visit, options) {
           h(
             "div.row",
             {},
-            mayApprove(visit, it) && button("Review", () => approve(visit, it), "primary"),
+            mayApprove(visit, it) && button("Review", () => approve(visit, it, names), "primary"),
             it.requester === session.principal && resumeLink(it),
-            button("Reject", () => reject(visit, it)),
+            button("Reject", () => reject(visit, it, names)),
           ),
       },
       "No request is waiting.",
@@ -86,10 +90,11 @@ function resourcesOf(request) {
 }
 
 /**
- * Leads to the page that repeats a request for a token, if the console has one.
+ * Leads to the page that repeats a request for a token or a trust, if the console has one.
  * @param {Approval} request
  */
-function resumeLink({ token }) {
+function resumeLink({ token, trust }) {
+  if (trust) return link("Continue", "access/service", trust);
   if (token?.replace) return link("Continue", "access/principal", { name: token.name });
   return token && `${token.roles}` === token.name && link("Continue", "access/service", { name: token.name });
 }
@@ -114,8 +119,9 @@ function rolePolicies(visit, roles) {
 /**
  * Shows what the signature covers, and what follows from it.
  * @param {Approval} request
+ * @param {KeyNames} names
  */
-function statement(request) {
+function statement(request, names) {
   return [
     // The dialog opens here, and not at the field below a long policy.
     h(
@@ -123,9 +129,12 @@ function statement(request) {
       { tabindex: -1, autofocus: true },
       facts({
         Requester: request.requester,
+        Account: request.account,
         Action: request.action,
         Resources: chips(resourcesOf(request)),
-        Parameters: pairs(request.parameters),
+        "Aliases now": chips(resourcesOf(request).flatMap((arn) => names.known.get(arn)?.aliases ?? [])),
+        // An approver who could copy a fingerprint would not ask its owner.
+        Parameters: pairs(request.parameters.filter(({ name }) => name !== "PersonKeySha256")),
         Context: pairs(request.encryption_context),
         Expires: `${utc(request.expires_ms)} UTC`,
       }),
@@ -138,14 +147,15 @@ function statement(request) {
 /**
  * @param {Visit} visit
  * @param {Approval} request
+ * @param {KeyNames} names
  */
-function approve(visit, request) {
+function approve(visit, request, names) {
   openAction(visit, {
     name: "approvals/approve",
     title: "Approve this request",
     label: "Sign and approve",
     phrase: `approve ${request.id.slice(0, 8)}`,
-    body: [statement(request), request.token && rolePolicies(visit, request.token.roles)],
+    body: [statement(request, names), request.token && rolePolicies(visit, request.token.roles)],
     parameters: () => ({ id: request.id, digest: request.digest }),
     done: `Approved. After the last approval, ${request.requester} repeats the request.`,
   });
@@ -154,13 +164,14 @@ function approve(visit, request) {
 /**
  * @param {Visit} visit
  * @param {Approval} request
+ * @param {KeyNames} names
  */
-function reject(visit, request) {
+function reject(visit, request, names) {
   openAction(visit, {
     name: "approvals/reject",
     title: "Reject this request",
     label: "Reject",
-    body: statement(request),
+    body: statement(request, names),
     parameters: () => ({ id: request.id }),
     done: "The request is rejected.",
   });

@@ -3,12 +3,13 @@
 import { watchHealth } from "../health.mjs";
 import { call } from "../server.mjs";
 import { h, update } from "../ui/dom.mjs";
-import { count, utc } from "../ui/format.mjs";
+import { count, number, utc } from "../ui/format.mjs";
 import { loadButton } from "../ui/panel.mjs";
 import { card, heading, notes, otherTasks } from "../ui/widgets.mjs";
 import { domainMap } from "./map.mjs";
 import { activityCards } from "./overview/activity.mjs";
 import { problemList } from "./overview/findings.mjs";
+import { teamCards } from "./overview/team.mjs";
 
 /** @import { Health } from "../calls.d.ts" */
 
@@ -49,6 +50,7 @@ export function overviewView(visit) {
   return [
     heading("Overview", null),
     tiles,
+    teamCards(visit),
     [visit.domain, ...others].map((domain) => domainMap(visit, domain)),
     card("Findings", [findings, policies], review),
     activityCards(visit),
@@ -67,6 +69,7 @@ function summary({
   journal,
   problems,
   is_further_account,
+  quotas,
 }) {
   const open = nodes.filter((node) => node.state === "open");
   const leading = open.find((node) => node.name === leader && !no_quorum);
@@ -81,7 +84,17 @@ function summary({
       open.length < nodes.length,
     ),
   ];
-  if (is_further_account) return nodeTiles;
+  if (is_further_account) {
+    const quotaTiles = quotas.map((it) =>
+      tile(
+        `Quota of ${it.quota}`,
+        `${number(it.used)} of ${number(it.max)}`,
+        it.is_nearly_used ? `${number(Math.max(it.max - it.used, 0))} left` : "",
+        it.is_nearly_used,
+      ),
+    );
+    return [...quotaTiles, nodeTiles[1]];
+  }
   return [
     ...nodeTiles,
     placement?.survive

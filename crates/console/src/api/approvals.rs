@@ -87,6 +87,7 @@ fn to_json(request: &OpenRequest) -> Value {
     json["consequences"] = json!(request.consequences());
     json["digest"] = json!(digest(request));
     json["token"] = json!(token_json(request));
+    json["trust"] = json!(trust_json(request));
     json
 }
 
@@ -103,4 +104,13 @@ fn token_json(request: &OpenRequest) -> Option<Value> {
         "replace": parameter(REPLACES).is_some(),
         "lifetime_seconds": parameter(LIFETIME_SECONDS)?.parse::<u32>().ok()?,
     }))
+}
+
+/// The role and the subject of a trust without claims, for the page that repeats the request.
+fn trust_json(request: &OpenRequest) -> Option<Value> {
+    let statement = &request.statement;
+    let has_claims = statement.parameters.iter().any(|pair| pair.name.starts_with("Claim."));
+    let is_plain = statement.action == conclave_kms::Action::AddTrust.name() && !has_claims;
+    let role = statement.resources.first().filter(|_| is_plain)?.rsplit('/').next();
+    Some(json!({ "name": role, "subject": request.parameter("Subject")? }))
 }

@@ -20,11 +20,12 @@ use std::sync::Arc;
 
 use conclave_analysis::table::csv_field;
 use conclave_kms::access::BuiltInRole;
+use conclave_pki::PrincipalName;
 use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::json;
 
-use self::access::{listings, principal, role, service, steps, usable_keys};
+use self::access::{listings, principal, role, service, steps, usable_keys, workload};
 use self::call::Call;
 use self::table::Row;
 use crate::error::CallError;
@@ -44,6 +45,7 @@ pub(crate) async fn respond(
         "session" => return Ok(response::outcome(describe_session(&session, &call))),
         "command" => return Ok(response::outcome(table::command(&call, parse(body)?))),
         "csv" => return Ok(response::outcome(to_csv(&parse(body)?))),
+        "names/check" => return Ok(response::outcome(check_name(&parse(body)?))),
         "drills/progress" => return Ok(response::outcome(drills::progress(&call))),
         "policies/check" => return Ok(response::outcome(policies::check(&parse(body)?))),
         "services/trust" => return Ok(response::outcome(steps::trust(&call, &parse(body)?))),
@@ -53,6 +55,7 @@ pub(crate) async fn respond(
         "health" => overview::health(call).boxed(),
 
         "links" => overview::links(call).boxed(),
+        "team" => overview::team(call).boxed(),
         "keys/list" => keys::list::page(call, parse(body)?).boxed(),
         "keys/show" => keys::show::details(call, parse(body)?).boxed(),
         "keys/versions" => keys::show::versions(call, parse(body)?).boxed(),
@@ -71,6 +74,7 @@ pub(crate) async fn respond(
         "services/keys" => service::find_keys(call, parse(body)?).boxed(),
         "services/preview" => service::preview(call, parse(body)?).boxed(),
         "services/show" => service::show(call, parse(body)?).boxed(),
+        "services/workload" => workload::prepare(call, parse(body)?).boxed(),
         "policies/review" => overview::review_policies(call).boxed(),
         "policies/show" => policies::show(call, parse(body)?).boxed(),
         "policies/compare" => policies::compare(call, parse(body)?).boxed(),
@@ -115,4 +119,20 @@ fn to_csv(request: &CsvRequest) -> CallResult {
         text += "\r\n";
     }
     Ok(json!(text))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum TypedName {
+    Principal(String),
+    Alias(String),
+}
+
+/// What is wrong with the form of a name, or an empty text.
+fn check_name(name: &TypedName) -> CallResult {
+    let problem = match name {
+        TypedName::Principal(text) => text.parse::<PrincipalName>().err().map(|it| it.to_string()),
+        TypedName::Alias(text) => keys::names::parse_alias(text).err().map(|it| it.to_string()),
+    };
+    Ok(json!(problem.unwrap_or_default()))
 }

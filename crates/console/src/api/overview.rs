@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
+use conclave_analysis::access::{Kinds, Manifest};
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::activity::Activity;
 use conclave_analysis::health::{
     Observation, explain_no_quorum, has_quorum, is_current, journal, placement_json, run_checks,
 };
+use conclave_audit::subject::subject_name;
 use conclave_client::{Client, ClientError};
 use conclave_input::time::now_ms;
+use conclave_inspect::access::load;
 use conclave_inspect::health::{check_policies, fetch_status};
+use conclave_kms::access::BuiltInRole;
 use conclave_proto::v1::{
-    FindingKind, ListLinksRequest, NodeStatus, StatusRequest, StatusResponse,
+    FindingKind, ListLinksRequest, NodeStatus, QuotaUse, StatusRequest, StatusResponse,
 };
 use conclave_proto::{Exception, LinkCondition};
 use serde::Deserialize;
@@ -64,6 +68,8 @@ pub(super) async fn health(call: Call) -> CallResult {
         "domain": status.domain,
         "account": account.label(),
         "is_further_account": account.is_further(),
+        "name_prefix": account.missing_prefix("").unwrap_or_default(),
+        "quotas": status.quotas.iter().map(quota_json).collect::<Value>(),
         "leader": status.leader,
         "no_quorum": (!has_quorum(status)).then(|| explain_no_quorum(status)),
         "is_unproven": is_unproven,
@@ -96,6 +102,29 @@ pub(super) fn node_commands(call: &Call, NodeRequest { name, api }: &NodeRequest
     }))
 }
 
+/// A team's services, however they got their access, and whether the person may read its denials. To
+/// try that would add one.
+pub(super) async fn team(call: Call) -> CallResult {
+    let model = load(call.client(), Kinds::default(), &Manifest::default()).await?;
+    let clients = model
+        .principals
+        .values()
+        .filter(|it| !it.marked && !BuiltInRole::Operator.is_in(&it.roles));
+    let mut services: Vec<_> = clients
+        .map(|it| json!({ "name": it.name, "roles": it.roles, "is_principal": true }))
+        .collect();
+    for (role, trusts) in &model.trusts {
+        let names = trusts.iter().map(|it| subject_name(&it.issuer, &it.subject));
+        services.extend(
+            names.map(|name| json!({ "name": name, "roles": [role], "is_principal": false })),
+        );
+    }
+    Ok(json!({
+        "services": (model.known.roles && model.known.principals).then_some(services),
+        "may_read_audit": model.denial_of_caller("conclave:ListAudit", "*").is_none(),
+    }))
+}
+
 pub(super) async fn links(call: Call) -> CallResult {
     let links = call.client().list_links(ListLinksRequest {}).await?.value.links;
     let links = links.iter().filter(|link| !link.is_in(LinkCondition::Removed)).map(
@@ -123,6 +152,10 @@ async fn poll_status(client: &Client) -> Result<(StatusResponse, bool), ClientEr
         return Ok((reply.value, true));
     }
     fetch_status(&client, false).await
+}
+
+fn quota_json(it: &QuotaUse) -> Value {
+    json!({ "quota": it.quota, "used": it.used, "max": it.max, "is_nearly_used": it.is_nearly_used })
 }
 
 fn member_json(node: &NodeStatus) -> Value {

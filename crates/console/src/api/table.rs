@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use self::Callers::{Certificate, Sessions};
-use super::access::{certificate, principal, role, service};
+use super::access::{certificate, principal, role, service, workload};
 use super::action::Action;
 use super::call::Call;
 use super::{approvals, drills, keys, policies};
@@ -34,6 +34,7 @@ const ACTIONS: &[Row] = &[
     Row::of::<service::RoleRequest>("services/create", Certificate),
     Row::of::<role::DeleteRequest>("roles/delete", Certificate),
     Row::of::<role::DistrustRequest>("roles/distrust", Certificate),
+    Row::of::<workload::TrustRequest>("roles/trust", Certificate),
     Row::of::<principal::CreateRequest>("principals/create", Certificate),
     Row::of::<principal::SetRolesRequest>("principals/set-roles", Certificate),
     Row::of::<principal::RemoveRequest>("principals/remove", Certificate),

@@ -20,6 +20,7 @@ const FILES: &[(&str, &str)] = embed![
     "/ui/dialog.mjs",
     "/ui/dom.mjs",
     "/ui/format.mjs",
+    "/ui/names.mjs",
     "/ui/panel.mjs",
     "/ui/visit.mjs",
     "/ui/widgets.mjs",
@@ -30,6 +31,7 @@ const FILES: &[(&str, &str)] = embed![
     "/views/access/parts.mjs",
     "/views/access/principal.mjs",
     "/views/access/service.mjs",
+    "/views/access/workload.mjs",
     "/views/approvals.mjs",
     "/views/audit.mjs",
     "/views/audit/key-names.mjs",
@@ -50,6 +52,7 @@ const FILES: &[(&str, &str)] = embed![
     "/views/overview/activity.mjs",
     "/views/overview/findings.mjs",
     "/views/overview/node.mjs",
+    "/views/overview/team.mjs",
     "/views/policy.mjs",
     "/views/stored-keys.mjs",
 ];

@@ -152,6 +152,13 @@ impl OpenRequest {
         resources
     }
 
+    fn account(&self) -> String {
+        match self.info.account_name.as_str() {
+            "" => self.statement.account.clone(),
+            name => format!("{name} ({})", self.statement.account),
+        }
+    }
+
     fn progress(&self) -> String {
         format!("{} of {}", self.info.approved_by.len(), self.info.needed)
     }
@@ -187,7 +194,7 @@ impl OpenRequest {
             }
         }
         fields.extend([
-            ("account", statement.account.clone()),
+            ("account", self.account()),
             ("expires", utc(statement.expires_ms)),
             ("approvals", format!("{} {}", self.progress(), info.approved_by.join(", "))),
         ]);
@@ -224,6 +231,7 @@ impl OpenRequest {
         json!({
             "id": info.id,
             "requester": statement.requester,
+            "account": self.account(),
             "action": statement.action,
             "resources": statement.resources,
             "parameters": pairs(&statement.parameters),

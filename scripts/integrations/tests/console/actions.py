@@ -87,6 +87,7 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> list[t
             Attempt({"name": "next", "rights": {"keys": [arn], "actions": ["Encrypt"]}}, other_account=IN_OWN_ACCOUNT)
         ],
         "roles/delete": [Attempt({"role": "loans"}, "delete loans", other_account=NOT_FOUND)],
+        "roles/trust": [Attempt(trust | {"subject": "next"}, "trust loans", other_account=NOT_FOUND)],
         "roles/distrust": [Attempt(trust | {"claims": {}}, "distrust loans", other_account=NOT_FOUND)],
         "principals/create": [Attempt({"name": "next", "roles": ["key-user"]}, other_account=FOREIGN_NAME)],
         "principals/set-roles": [

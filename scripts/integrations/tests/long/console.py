@@ -250,6 +250,7 @@ def approve(tab, open_tab, cluster, amy):
     )
     approver = open_tab(start_console(amy))
     approver.visit("access?tab=approvals")
+    approver.see("alias/ledger")
     approver.photograph("approvals")
     approver.press("Review")
     approver.confirm()

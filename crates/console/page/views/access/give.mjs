@@ -1,8 +1,10 @@
 // The first half of giving a service access: its name, its keys and actions, their effect, and its role.
 
+import { watchHealth } from "../../health.mjs";
 import { call } from "../../server.mjs";
 import { certificateNotice, openAction } from "../../ui/action.mjs";
 import { h, replace } from "../../ui/dom.mjs";
+import { nameField } from "../../ui/names.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { address, go } from "../../ui/visit.mjs";
 import { button, card, chips, field, form, heading, input, link, notes, notice, pairs } from "../../ui/widgets.mjs";
@@ -21,6 +23,12 @@ export function giveView(visit) {
   const keys = new Map();
   const actions = new Set(visit.query.get("actions")?.split(",").filter(Boolean) ?? USUAL_ACTIONS);
   const name = input("name", { placeholder: "billing", value: visit.query.get("name") ?? "" });
+  let prefix = "";
+  watchHealth(visit.domain, visit.signal, (seen) => {
+    if (seen instanceof Error) return;
+    prefix = seen.name_prefix;
+    name.placeholder = `${prefix}billing`;
+  });
   const keepInAddress = () => {
     const query = new URLSearchParams({ name: name.value, actions: [...actions].join(",") });
     for (const arn of keys.keys()) query.append("key", arn);
@@ -69,7 +77,7 @@ export function giveView(visit) {
     heading("Give a service access", "The service gets a role of its own, for exactly these keys and actions."),
     visit.session.is_team && certificateNotice(),
     card("1. Name", [
-      field("Name of the service", name),
+      nameField("Name of the service", name, "principal", () => prefix),
       notes("Use a-z, 0-9, dots, dashes and underscores. The name appears in the audit log, and stays taken for ever."),
     ]),
     card("2. Keys", keyPicker(visit, keys, followKeys)),

@@ -2,29 +2,13 @@
 
 import { call } from "../../server.mjs";
 import { openAction } from "../../ui/action.mjs";
-import { h, replace } from "../../ui/dom.mjs";
+import { h } from "../../ui/dom.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { address, go } from "../../ui/visit.mjs";
-import {
-  badge,
-  button,
-  card,
-  chips,
-  commandOnly,
-  field,
-  form,
-  heading,
-  input,
-  link,
-  mono,
-  notes,
-  notice,
-  pairs,
-  select,
-  table,
-} from "../../ui/widgets.mjs";
-import { distrustButton, removeButton, revokeButton, roleButton } from "./changes.mjs";
+import { badge, button, card, chips, commandOnly, heading, link, notes, notice, table } from "../../ui/widgets.mjs";
+import { removeButton, revokeButton, roleButton } from "./changes.mjs";
 import { effectTable, isOpenToken, openTokenNotice, stepList, tokenStep } from "./parts.mjs";
+import { trusts } from "./workload.mjs";
 
 /** @import { Results } from "../../calls.d.ts" */
 /** @import { CallOptions } from "../../server.mjs" */
@@ -127,47 +111,6 @@ async function credentials(visit, { name, principal, certificates, can_enrol }, 
     h("p", {}, "Without an issuing CA there are no tokens. Create the principal, and sign its certificate offline."),
     commandOnly("Enabling an issuing CA needs operator shares.", "conclave certificate ca request"),
     h("div.row", {}, button("Create the principal", create, "primary")),
-  ];
-}
-
-/**
- * @param {Visit} visit
- * @param {Service} service
- */
-function trusts(visit, { name, issuers, trusts: present, workload_step }) {
-  const steps = h("div");
-  const prepare = form(
-    "filters",
-    ({ issuer, subject }) =>
-      replace(
-        steps,
-        panel(visit, async (options) => [
-          subject.endsWith("*") && notice("warn", "The final * admits every subject with this beginning"),
-          stepList([...(await call("services/trust", { role: name, issuer, subject }, options)), workload_step]),
-        ]),
-      ),
-    field("Issuer", select("issuer", issuers)),
-    field("Subject", input("subject", { required: true, placeholder: "system:serviceaccount:shop:billing" })),
-    h("button", {}, "Prepare the commands"),
-  );
-  prepare.oninput = () => replace(steps);
-  return [
-    present.length > 0 && [
-      table(
-        present,
-        {
-          Issuer: (trust) => trust.issuer,
-          Subject: (trust) => h("div.wrap", {}, mono(trust.subject)),
-          Claims: (trust) => pairs(trust.claims),
-          Change: (trust) => distrustButton(visit, name, trust, present),
-        },
-        "",
-      ),
-      stepList([workload_step]),
-    ],
-    notes("A workload with an OIDC token needs no certificate. The share holders sign its trust, outside the console."),
-    issuers.length ? prepare : commandOnly("They must register its issuer first.", "conclave issuer add --help"),
-    steps,
   ];
 }
 

@@ -29,12 +29,15 @@ export function isKeyArn(resource) {
 
 /**
  * Never fails, because the entries are readable without aliases.
- * @param {Entry[]} entries
+ * @param {{ resources: string[], checks?: Entry["checks"] }[]} entries or approval requests
  * @param {import("../../server.mjs").CallOptions} options
  * @returns {Promise<KeyNames>}
  */
 export async function readKeyNames(entries, options) {
-  const resources = entries.flatMap((entry) => [...entry.resources, ...entry.checks.map((check) => check.resource)]);
+  const resources = entries.flatMap((entry) => [
+    ...entry.resources,
+    ...(entry.checks ?? []).map((check) => check.resource),
+  ]);
   const arns = [...new Set(resources.filter(isKeyArn))];
   const unknown = (/** @type {string | null} */ note) => ({ known: new Map(), isComplete: false, note });
   if (arns.length === 0) return unknown(null);

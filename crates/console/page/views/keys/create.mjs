@@ -3,6 +3,7 @@
 import { isFurtherAccount } from "../../health.mjs";
 import { openAction } from "../../ui/action.mjs";
 import { h } from "../../ui/dom.mjs";
+import { nameField } from "../../ui/names.mjs";
 import { address } from "../../ui/visit.mjs";
 import { commandOnly, field, input, select } from "../../ui/widgets.mjs";
 import { goWithWarnings, pairsInput, policyField, readPairs, rotationInput, SYMMETRIC } from "./forms.mjs";
@@ -57,7 +58,7 @@ export function createKey(visit) {
     label: "Create",
     hasRequestId: true,
     body: [
-      field("Alias", input("alias", { placeholder: "payments" })),
+      nameField("Alias", input("alias", { placeholder: "payments" }), "alias"),
       field("Description", input("description")),
       h("div.filters", {}, field("Purpose", usages), field("Type", specs)),
       lifeCycle,

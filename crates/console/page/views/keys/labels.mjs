@@ -2,6 +2,7 @@
 
 import { openAction } from "../../ui/action.mjs";
 import { h } from "../../ui/dom.mjs";
+import { nameField } from "../../ui/names.mjs";
 import { button, card, field, input, mono, pairs, table } from "../../ui/widgets.mjs";
 import { isEditable, nameOf, pairsInput, readPairs, rowButton } from "./forms.mjs";
 
@@ -15,7 +16,7 @@ const TAG_EFFECT = "Policies and residency rules can depend on tags, so a change
  * @param {Key} key
  */
 export function aliasesCard(visit, key) {
-  const aliasField = () => field("Alias", input("alias", { required: true }));
+  const aliasField = () => nameField("Alias", input("alias", { required: true }), "alias");
   const add = () =>
     openAction(visit, {
       name: "keys/alias",

@@ -11,3 +11,4 @@ pub(super) mod role;
 pub(super) mod service;
 pub(super) mod steps;
 pub(super) mod usable_keys;
+pub(super) mod workload;

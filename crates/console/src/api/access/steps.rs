@@ -4,11 +4,12 @@ use std::time::SystemTime;
 
 use conclave_input::time::{DAY_SECS, unix_secs};
 use conclave_kms::DomainInfo;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 
+use super::workload::TrustRequest;
 use crate::api::call::Call;
-use crate::command::{Command, quote};
+use crate::command::quote;
 use crate::{domain::Domain, web::response::CallResult};
 
 const AGENT_ADDRESS: &str = "127.0.0.1:7480";
@@ -29,14 +30,6 @@ pub(super) struct ServiceSteps<'a> {
     pub(super) domain: &'a DomainInfo,
     /// The ARN of a key with which the service can encrypt.
     pub(super) trial_key: Option<&'a str>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(in crate::api) struct TrustRequest {
-    role: String,
-    issuer: String,
-    subject: String,
 }
 
 impl ServiceSteps<'_> {
@@ -160,12 +153,9 @@ fn choose_certificate_days(domain: &Domain) -> i64 {
     })
 }
 
-/// A trust needs operator shares, so the console only writes the commands.
+/// The commands for a trust that needs operator shares.
 pub(in crate::api) fn trust(call: &Call, request: &TrustRequest) -> CallResult {
-    let command = Command::new("role trust")
-        .argument(&request.role)
-        .option("issuer", &request.issuer)
-        .option("subject", &request.subject);
+    let command = request.to_command();
     let profile = &call.domain.name;
     Ok(json!([
         Step {

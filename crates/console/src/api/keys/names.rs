@@ -14,7 +14,7 @@ pub(in crate::api) fn alias_name(text: &str) -> String {
 }
 
 /// Like [`alias_name`], with a clearer error than the pattern in a node's refusal.
-pub(super) fn parse_alias(text: &str) -> Result<String, CallError> {
+pub(in crate::api) fn parse_alias(text: &str) -> Result<String, CallError> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "/_-".contains(it);
     if text.is_empty() || !text.chars().all(is_allowed) {
         return Err(CallError::invalid("An alias consists of letters, digits, '/', '_' and '-'."));

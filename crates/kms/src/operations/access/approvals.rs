@@ -93,7 +93,11 @@ impl ReadOperation for ListApprovals {
             }
             let tally = txn.unguarded(|txn| tally_request(txn, &open))?;
             let requires_marks = txn.reads.requires_marks()?;
+            let accounts = txn.reads.unguarded_accounts()?;
+            let account_name =
+                accounts.name_of(accounts.account_of_name(&open.statement.requester));
             response.requests.push(v1::ApprovalRequestInfo {
+                account_name: account_name.unwrap_or_default().to_owned(),
                 requires_marks,
                 ..describe(id, open, tally, is_own)
             });

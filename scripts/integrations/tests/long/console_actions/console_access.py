@@ -273,7 +273,7 @@ def trust(tab, cluster):
     subject = f"it's $(false) {MARKUP}"
     tab.visit("access/service?name=loans")
     tab.fill("Subject", subject)
-    tab.press("Prepare the commands")
+    tab.press("Prepare the trust")
     tab.see("--save-change trust.json")
     photograph(tab, "trust")
     sign_trust(cluster, read_lines(tab, card)[:3])
