@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::accounts::caller_account;
 use conclave_audit::action::AuditAction;
-use conclave_audit::parameters::{REPLACES, ROLES, parameter};
+use conclave_audit::parameters::{EXTENDS, MARKED, REPLACES, ROLES, parameter};
 use conclave_kms::access::BuiltInRole;
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::CertificateState;
@@ -57,6 +57,10 @@ pub struct LockedOutClients {
     valid_serials: BTreeMap<String, Vec<String>>,
     /// The roles of the principals that the backup lacks.
     new_roles: BTreeMap<String, Vec<PrincipalName>>,
+    /// Those of them who have enrolled with a mark.
+    people: BTreeSet<String>,
+    /// The number of machines that have joined a principal after its first.
+    further_machines: BTreeMap<String, usize>,
     /// The clients that were operators at a renewal.
     operators: BTreeSet<String>,
     /// The ids of the further accounts, by the names of their clients.
@@ -108,11 +112,17 @@ impl LockedOutClients {
         }
         if is_enrolment && parameter(entry, REPLACES).is_some() {
             self.add(name, Lockout::Replaced);
+        } else if is_enrolment && parameter(entry, EXTENDS).is_some() {
+            *self.further_machines.entry(name.to_owned()).or_default() += 1;
+            if self.by_name.get(name) != Some(&Lockout::Replaced) {
+                self.add(name, Lockout::Enrolled);
+            }
         } else if is_enrolment {
             // The repetition of an enrolment has no roles, and creates no principal.
             if let Some(roles) = parameter(entry, ROLES) {
                 let roles = roles.split(',').filter_map(|role| role.parse().ok()).collect();
                 self.new_roles.insert(name.to_owned(), roles);
+                self.people.extend(parameter(entry, MARKED).map(|_| name.to_owned()));
                 self.add(name, Lockout::Enrolled);
             } else if !self.by_name.contains_key(name) {
                 self.add(name, Lockout::Enrolled);
@@ -132,14 +142,29 @@ impl LockedOutClients {
     }
 
     fn command(&self, name: &str) -> String {
+        let further = self.further_machines.get(name);
+        let with_first =
+            further.map(|count| format!(" --machines {}", count + 1)).unwrap_or_default();
         if let Some(roles) = self.new_roles.get(name) {
             let flags = roles.iter().map(|role| format!(" --role {role}"));
-            let flags = flags.collect::<Vec<_>>().concat();
-            self.in_account_of(name, format!("conclave certificate token {name}{flags}"))
+            let person = self.people.contains(name).then(|| " --person FINGERPRINT".to_owned());
+            let flags = flags.chain(person).collect::<Vec<_>>().concat();
+            self.in_account_of(
+                name,
+                format!("conclave certificate token {name}{flags}{with_first}"),
+            )
+        } else if let Some(count) = further.filter(|_| self.by_name[name] != Lockout::Replaced) {
+            self.in_account_of(
+                name,
+                format!("conclave certificate token {name} --machines {count}"),
+            )
         } else if self.operators.contains(name) {
             format!("conclave pki issue client {name}")
         } else {
-            self.in_account_of(name, format!("conclave certificate token {name} --replace"))
+            self.in_account_of(
+                name,
+                format!("conclave certificate token {name} --replace{with_first}"),
+            )
         }
     }
 
@@ -271,5 +296,26 @@ mod tests {
         ]);
         assert_eq!(clients.to_json(), expected);
         assert!(clients.to_text().contains(&format!("expires at {}", utc(9_000))));
+    }
+
+    #[test]
+    fn the_new_token_has_the_kind_of_the_lost_one() {
+        for (enrolments, flags) in [
+            (&[EXTENDS, EXTENDS][..], "--machines 2"),
+            (&["", EXTENDS], "--role web --machines 2"),
+            (&[REPLACES, EXTENDS], "--replace --machines 2"),
+            (&[MARKED], "--role web --person FINGERPRINT"),
+        ] {
+            let mut clients = LockedOutClients::default();
+            for kind in enrolments {
+                let mut entry = issuance("EnrolClient", "app", "01", "02");
+                entry.parameters.extend(
+                    [(ROLES, "web"), (kind, "true")]
+                        .map(|(name, value)| Pair { name: name.into(), value: value.into() }),
+                );
+                clients.add_entry(&entry);
+            }
+            assert_eq!(clients.command("app"), format!("conclave certificate token app {flags}"));
+        }
     }
 }

@@ -87,9 +87,22 @@ pub(super) fn row(kind: CredentialKind) -> Row {
     }
 }
 
-/// The credentials that authenticate no request by themselves.
-pub(super) fn further_rows() -> [Row; 3] {
+/// The credentials that authenticate no request by themselves, and the limits on credentials.
+pub(super) fn further_rows() -> [Row; 7] {
     [
+        Row::new("the suspension of an account", ALWAYS, stays_suspended),
+        Row::new("the expiry of an access key", after_theft(CREATE_ACCESS_KEY), keeps_expiry)
+            .at(Phase::Regrown),
+        Row::new("the marks of people, and the allowed kinds of tokens", ALWAYS, mark_people)
+            .at(Phase::Regrown),
+        Row::new("an issuer's rule for its trusts", ALWAYS, |site| {
+            let name = new_workload(site);
+            site.run_with_shares(&format!(
+                "issuer set-keys {name} --keys {name}.jwks --trusts one-person"
+            ));
+            succeeds(format!("role trust {name} --issuer {name} --subject further"))
+        })
+        .at(Phase::Regrown),
         Row::new("a second factor", after_theft(RESET_MFA), enrol_second_factor),
         Row::new("the domain id that clients have", after_new_shares(DISTRIBUTE_ID), |site| {
             succeeds(format!("{USE} --domain-id {}", site.cluster.env()["CONCLAVE_DOMAIN"]))
@@ -104,6 +117,27 @@ pub(super) fn further_rows() -> [Row; 3] {
         )
         .at(Phase::Regrown),
     ]
+}
+
+fn keeps_expiry(site: &mut Site) -> Probe {
+    site.run("access set --access-key-days 90");
+    let expires_ms = site.json("access-key create")["expires_ms"].as_u64().unwrap();
+    assert_ne!(expires_ms, 0);
+    prints("access-key list --output json", expires_ms.to_string())
+}
+
+fn mark_people(site: &mut Site) -> Probe {
+    site.enable_ca("", "--person dev --person auditor --tokens machines");
+    std::fs::remove_file(site.path("issuing-ca.pem")).unwrap();
+    probe(|site| {
+        let ca = site.json("certificate ca status");
+        require(
+            site.json("whoami")["marked"] == true
+                && ca["requires_marks"] == true
+                && ca["tokens"][0] == "machines",
+            ca,
+        )
+    })
 }
 
 fn log_in(site: &mut Site) -> Probe {

@@ -193,3 +193,18 @@ pub(super) fn gets_destroyed(site: &mut Site) -> Probe {
     site.run(&format!("key schedule-deletion {key} --days 7"));
     probe(move |site| eventually(|| site.attempt(&format!("key tombstone {key}")).map(drop)))
 }
+
+/// A new account is suspended, so its operator can do nothing.
+pub(super) fn stays_suspended(site: &mut Site) -> Probe {
+    let name = site.new_name();
+    site.run(&format!("account create {name} --operator {name}.ada --operator {name}.ben"));
+    site.run(&format!("pki issue client {name}.ada --dir pki --days 1"));
+    site.run(&format!("account suspend {name} --yes"));
+    probe(move |site| {
+        let outcome = site.attempt_as(&format!("{name}.ada"), "access settings");
+        require(
+            outcome.as_ref().is_err_and(|it| it.contains("is suspended")),
+            format!("{outcome:?}"),
+        )
+    })
+}
