@@ -87,7 +87,7 @@ trust() {
 # renew_all FOLDER: gives the nodes and alice certificates from the CA in the folder.
 renew_all() {
   for node in n1 n2 n3; do
-    conclave pki issue node "$node" --dir "$1" --host "$node.example.test" && scp -q "$1/$node".{pem,key} "$node.example.test:" &&
+    conclave pki issue node "$node" --dir "$1" --host "$node.example.test" --region frankfurt && scp -q "$1/$node".{pem,key} "$node.example.test:" &&
       on "$node" "chown conclave $node.key; mv $node.pem $node.key /etc/conclave/" || return
   done
   conclave pki issue client alice --dir "$1" && export CONCLAVE_CLIENT_CERT="$1/alice.pem" CONCLAVE_CLIENT_KEY="$1/alice.key"
