@@ -206,12 +206,13 @@ fn no_mutation_is_read_only_and_every_use_of_a_key_is() {
             .extend((matches!(kind, "read" | "list") && !is_read_only).then(|| action.name()));
     }
     changing_reads.retain(|name| !name.ends_with("CustomKeyStore"));
-    let about_certificates = [
+    let about_credentials = [
         "CreateEnrolmentToken",
         "CreateIssuingCa",
         "EnrolClient",
         "RenewCertificate",
+        "RequestTrustPlan",
         "RevokeCertificate",
     ];
-    assert_eq!(changing_reads, about_certificates.into());
+    assert_eq!(changing_reads, about_credentials.into());
 }

@@ -109,7 +109,7 @@ fn bytes_go_in_and_out_as_they_are() {
 
 #[test]
 fn lists_follow_their_pages() {
-    let world = CliFixture::with_node(|call| {
+    let world = CliFixture::with_one_account(|call| {
         let request: v1::ListKeysRequest = call.decode();
         let second = request.marker == "more";
         let keys = if second { vec!["c"] } else { vec!["a", "b"] };
@@ -135,7 +135,7 @@ fn lists_follow_their_pages() {
 /// Also checks that aliases are resolved before a change, and listed in alphabetical order.
 #[test]
 fn aliases_tags_and_descriptions_reach_the_named_key() {
-    let world = CliFixture::with_node(|call| match call.path.as_str() {
+    let world = CliFixture::with_one_account(|call| match call.path.as_str() {
         "/conclave.v1.Kms/DescribeKey" => {
             let request: v1::DescribeKeyRequest = call.decode();
             assert_eq!(request.key_id, "alias/old");

@@ -9,7 +9,7 @@ use crate::common::{CliFixture, ScriptedResponse};
 
 #[test]
 fn a_sorted_list_follows_its_pages_and_names_an_old_node() {
-    let world = CliFixture::with_node(|call| {
+    let world = CliFixture::with_one_account(|call| {
         let request: v1::SearchKeysRequest = call.decode();
         if request.reverse {
             return ScriptedResponse::Error(Code::Unimplemented, "Unimplemented", "");

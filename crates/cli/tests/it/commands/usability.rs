@@ -121,7 +121,7 @@ fn files_are_named_with_options() {
 #[test]
 fn key_list_shows_aliases_state_and_description() {
     let throttle = AtomicBool::new(true);
-    let world = CliFixture::with_node(move |call| {
+    let world = CliFixture::with_one_account(move |call| {
         if call.path.ends_with("/ListKeys") {
             let entry = |id: &str| v1::KeyListEntry { key_id: id.into(), key_arn: id.into() };
             let keys = vec![entry("destroyed"), entry("k1")];
@@ -194,7 +194,7 @@ fn audit_list_finds_a_destroyed_key() {
 
 #[test]
 fn audit_list_finds_the_aliases_of_a_key_at_a_node_that_ignores_further_resources() {
-    let world = CliFixture::with_node(|call| match call.path.rsplit('/').next().unwrap() {
+    let world = CliFixture::with_one_account(|call| match call.path.rsplit('/').next().unwrap() {
         "DescribeKey" => {
             let (arn, aliases) = ("arn:key/1".into(), vec!["alias/pay".into()]);
             let key_metadata = Some(v1::KeyMetadata { arn, aliases, ..Default::default() });

@@ -15,6 +15,7 @@ use std::{
 
 use conclave_crypto::{Key, sharing::Share};
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_server_config};
+use conclave_proto::v1::StatusResponse;
 use conclave_seal::operator_share::OperatorShare;
 pub(crate) use scripted::{Call, ScriptedResponse};
 use scripted::{ResponseFn, serve};
@@ -44,6 +45,16 @@ impl CliFixture {
         respond: impl Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
     ) -> Self {
         Self::with_node_at(|_| respond)
+    }
+
+    /// Like [`Self::with_node`], for a listing, which also asks for the caller's account.
+    pub(crate) fn with_one_account(
+        respond: impl Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
+    ) -> Self {
+        Self::with_node(move |call| match call.path.as_str() {
+            "/conclave.v1.Cluster/Status" => ScriptedResponse::of(&StatusResponse::default()),
+            _ => respond(call),
+        })
     }
 
     /// Like [`Self::with_node`], for responses that contain the node's `host:port`.

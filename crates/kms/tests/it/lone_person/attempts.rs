@@ -12,7 +12,7 @@ use serde_json::json;
 use super::resources::{
     ALLOW_ALL, EMPTY_ROLE, Keys, PERSON, SPARE, TRUSTING_ROLE, grant, policy_for,
 };
-use crate::account_admin::{add_operator, new_principal, resume, suspend};
+use crate::account_admin::{add_operator, new_principal, plan_of, resume, suspend};
 use crate::authorization::identity::{distrust, remove_issuer, token, trust};
 use crate::certificates::set_roles;
 use crate::common::{Service, decrypt, encrypt, pairs};
@@ -393,6 +393,7 @@ impl Attempts {
         self.add(signed.clone());
         self.add_as(Meaning::NeverAlone, v1::AddTrustRequest { trust, ..signed });
         self.add(distrust("pod:*"));
+        self.add_as(Meaning::NeverAlone, plan_of(EMPTY_ROLE, PERSON));
 
         let signed = domain.add_link_request("us", peer, &["iad"]);
         let domain_id = "ab".repeat(16);

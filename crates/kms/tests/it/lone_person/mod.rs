@@ -105,6 +105,8 @@ fn one_person_gets_no_further_right_counts_once_and_keeps_no_removed_right() {
         let reached = match action {
             // No trust covers the person's subject, so a success is a violation.
             Action::AssumeRoleWithWebIdentity => &sent,
+            // The same: only in `with_services` does an issuer leave its trusts to the accounts.
+            Action::RequestTrustPlan => &sent,
             _ if OF_STORED_ROLES.contains(action) => &sent,
             _ if ONLY_AUTHORIZED.contains(action) => &authorized,
             _ => &succeeded,
