@@ -20,7 +20,7 @@
 //! - `neighbours`: keeps a hanging directory or file away from the threads that serve requests.
 //! - `identity`: tells the repository from an empty mount point.
 //! - `root`: the second prefix under which a bucket can have older backups.
-//! - `verify`: checks a backup against its manifest, and downloads a backup.
+//! - `verify`: checks a backup against its manifest. `download` copies it for a restore.
 //! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
 //!   history, and the old group may go on writing backups of its own.
 //! - `create` and `retention`: add and remove backups.
@@ -29,6 +29,7 @@
 
 mod catalog;
 mod create;
+mod download;
 mod error;
 mod identity;
 mod journal;
@@ -47,6 +48,7 @@ mod verify;
 
 pub use catalog::{Catalog, ListedBackup};
 pub use create::{BackupSource, CreatedBackup};
+pub use download::AuditLoss;
 pub use error::{BackupError, Defect};
 pub use identity::identity_object;
 pub use journal::{

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use conclave_audit::{Checkpoint, Hash, VerifierKey};
+use conclave_audit::{Checkpoint, Hash, Head, VerifierKey};
 use conclave_pki::domain::{DomainId, ProofError};
 use conclave_proto::record::{JournalBase, VerifiedBackup};
 use conclave_proto::v1::{BackupManifest, SignedBackupManifest};
 use conclave_replica::recovery::INDEX_GAP;
+use conclave_store::AuditStart;
 use prost::Message;
 use time::OffsetDateTime;
 
@@ -45,6 +46,8 @@ pub struct Manifest {
     pub snapshot_bytes: u64,
     /// What the key journal needs to extend the backup. `None` if the journal was off.
     pub journal: Option<JournalBase>,
+    /// The places where the log can begin if older files are lost, oldest first.
+    pub(crate) audit_starts: Vec<AuditStart>,
     pub(crate) snapshot_sha256: Hash,
     /// The recovery time, which names the history. `None` if only the snapshot tells it.
     pub(crate) recovery_ms: Option<u64>,
@@ -168,7 +171,11 @@ impl Manifest {
         let (mut first, mut hash_before) =
             (manifest.audit_first, array(&manifest.audit_first_hash)?);
         let mut segments = Vec::new();
+        let mut audit_starts = Vec::new();
         for segment in &manifest.segments {
+            if let Ok(head) = Head::from_parts(first, &hash_before, &segment.frontier_before) {
+                audit_starts.push(AuditStart { segment: segment.number, head });
+            }
             let (entries, hash) = (first..segment.end, array(&segment.hash)?);
             segments.push(Segment { number: segment.number, entries, hash_before, hash, root });
             (first, hash_before) = (segment.end, hash);
@@ -191,6 +198,7 @@ impl Manifest {
             audit_key,
             checkpoint,
             segments,
+            audit_starts,
             snapshot_bytes: manifest.snapshot_bytes,
             journal: manifest.journal,
             snapshot_sha256: array(&manifest.snapshot_sha256)?,

@@ -51,7 +51,7 @@ impl ScratchDir {
         Ok((Self { dir, neighbour }, file))
     }
 
-    pub(crate) fn snapshot_in(dir: &TempDir) -> PathBuf {
+    fn snapshot_in(dir: &TempDir) -> PathBuf {
         dir.path().join(SNAPSHOT_FILE)
     }
 

@@ -37,6 +37,7 @@ pub type VerifiedSegments = HashSet<Segment>;
 #[derive(Debug)]
 pub struct DownloadedBackup {
     dir: TempDir,
+    pub(crate) snapshot: PathBuf,
     /// The records that a keyring needs.
     pub keys: MemoryStore,
     last_recovery: LastRecovery,
@@ -46,7 +47,7 @@ pub struct DownloadedBackup {
 impl DownloadedBackup {
     /// The snapshot file.
     pub fn snapshot(&self) -> PathBuf {
-        ScratchDir::snapshot_in(&self.dir)
+        self.snapshot.clone()
     }
 
     /// The recovery that began the history of the backup.
@@ -113,20 +114,6 @@ impl Repository {
         Ok(())
     }
 
-    /// Copies and verifies a whole backup, so that later changes of the repository have no effect.
-    ///
-    /// # Errors
-    /// See [`Repository::verify`].
-    pub async fn download(&self, manifest: &Manifest) -> Result<DownloadedBackup, BackupError> {
-        let backup = self.download_snapshot(manifest).await?;
-        for segment in &manifest.segments {
-            let path = backup.audit_dir().join(format!("{:016x}.seg", segment.number));
-            // Blocking: only commands download a whole backup.
-            tokio::fs::write(path, self.segment_file(manifest, segment).await?).await?;
-        }
-        Ok(backup)
-    }
-
     /// Like [`Repository::download`], without the audit log.
     ///
     /// # Errors
@@ -137,7 +124,14 @@ impl Repository {
     ) -> Result<DownloadedBackup, BackupError> {
         let (dir, contents) = self.copy_and_check_snapshot(manifest).await?;
         let SnapshotContents { keys, last_recovery, journal_coverage } = contents;
-        Ok(DownloadedBackup { dir: dir.into_temp_dir(), keys, last_recovery, journal_coverage })
+        let snapshot = dir.snapshot();
+        Ok(DownloadedBackup {
+            dir: dir.into_temp_dir(),
+            snapshot,
+            keys,
+            last_recovery,
+            journal_coverage,
+        })
     }
 
     /// Like [`Repository::download_snapshot`], but keeps no copy, and so is safe in a running node.

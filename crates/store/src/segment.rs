@@ -29,10 +29,17 @@ impl SegmentPosition {
     pub(crate) fn add(&mut self, index: u64, frame_bytes: u64) -> bool {
         let rolls = self.bytes > 0 && self.bytes + frame_bytes > self.bytes_max;
         if rolls {
-            *self = SegmentPosition { number: self.number + 1, first: index, bytes: 0, ..*self };
+            self.close(index);
         }
         self.bytes += frame_bytes;
         rolls
+    }
+
+    /// Begins the next segment with the chain entry `index`, unless this one is empty.
+    pub(crate) fn close(&mut self, index: u64) {
+        if self.bytes > 0 {
+            *self = SegmentPosition { number: self.number + 1, first: index, bytes: 0, ..*self };
+        }
     }
 }
 

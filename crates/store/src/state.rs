@@ -374,6 +374,12 @@ impl State {
         self.segment
     }
 
+    /// Lets the next audit entry begin a new segment. Replicas must agree on their segments, so this
+    /// is only for the offline step of a recovery.
+    pub fn close_segment(&mut self) {
+        self.segment.close(self.head.size);
+    }
+
     /// The digest of a record's blob. `None` if the record does not exist.
     pub fn digest(&self, id: &RecordId) -> Option<BlobDigest> {
         self.records.get(id)

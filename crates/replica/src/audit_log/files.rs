@@ -97,6 +97,8 @@ impl AuditLog {
         let dir_handle = Arc::new(File::open(dir).on(dir)?);
         let (dir, syncing, pending) = (dir.to_owned(), Vec::new(), VecDeque::new());
         let next_segment = segments.last().map_or(start.segment, |last| last.number + 1);
+        // After a restore without the newest file, the log ends with a gap.
+        let next_segment = next_segment.max(gaps.last().map_or(0, |gap| gap.until.segment));
         let log = Self {
             dir,
             dir_handle,

@@ -57,7 +57,7 @@ pub(super) fn truncate_to(
         at = *last.anchors.last().unwrap_or(&at);
         newest.push(last);
     }
-    if at != keep || (newest.is_empty() && !gaps.is_empty()) {
+    if at != keep {
         return Err(differs(at.size));
     }
     // Change files only after the chain has matched the snapshot.
@@ -89,7 +89,7 @@ fn segments_from_headers(
             Ok(header) => header,
             // A crash may have torn the header of a new file. If the file was needed, the chain end
             // will differ.
-            Err(_) if !segments.is_empty() || end == 0 => return Ok(segments),
+            Err(_) if !segments.is_empty() || end == start.head.size => return Ok(segments),
             Err(source) => return Err(AuditLogError::Header { file: path.clone(), source }),
         };
         let begins = match segments.last() {

@@ -18,4 +18,4 @@ pub use self::error::RecoveryError;
 pub use self::history::read_history;
 pub use self::read::{read, read_keeping, read_keys};
 pub use self::rebuild::{INDEX_GAP, rebuild};
-pub use self::source::{Source, SourceContents};
+pub use self::source::{Source, SourceContents, mark_audit_missing};

@@ -140,7 +140,11 @@ async fn replay(
     if *authenticated != (SourceMacs { snapshot, log: log.as_ref().map(LogStore::log_end) }) {
         return Err(RecoveryError::Changed);
     }
-    let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
+    let mut restored = restored.unwrap_or_else(|| RestoredState::initial(config));
+    // No entry can be appended to a lost file.
+    if restored.audit_gaps.last().is_some_and(|gap| gap.until.head == *restored.state.head()) {
+        restored.state.close_segment();
+    }
     let last = restored.last_applied;
     let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
     // No proposer runs during a recovery.

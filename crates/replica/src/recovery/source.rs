@@ -4,13 +4,15 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use conclave_crypto::Key;
-use conclave_store::MemoryStore;
+use conclave_store::{AuditStart, MemoryStore};
 
+use super::error::RecoveryError;
+use crate::audit_log::Gap;
 use crate::log::LogEnd;
-use crate::snapshot::CheckedSnapshot;
+use crate::snapshot::{CheckedSnapshot, add_gap};
 use crate::types::{LogId, RaftId};
 
 /// Where to recover from.
@@ -32,6 +34,19 @@ pub enum Source {
         /// The directory of the audit segments.
         audit: PathBuf,
     },
+}
+
+/// Marks a copy of a snapshot as lacking the audit entries from `first` to `kept`, like that of a
+/// node that has not fetched them. `kept` may be the end of the log. Returns the file's new path.
+///
+/// # Errors
+/// If the directory of `file` cannot be changed.
+pub fn mark_audit_missing(
+    file: &Path,
+    first: &AuditStart,
+    kept: &AuditStart,
+) -> Result<PathBuf, RecoveryError> {
+    Ok(add_gap(file, Gap { after: first.into(), until: kept.into() })?)
 }
 
 /// A summary of the content of a [`Source`].

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use conclave_audit::Hash;
 use conclave_audit::tree::inclusion_proof;
+use conclave_audit::{Hash, Head};
 use conclave_store::AuditStart;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -42,6 +42,11 @@ impl Replica {
     /// Why the last attempt to fetch missing audit entries has failed.
     pub fn history_fetch_failure(&self) -> Option<String> {
         self.core.fetch_failure.lock().clone()
+    }
+
+    /// The chain before the segment `number`, if this node has the segment and knows that chain.
+    pub fn audit_head_before(&self, number: u64) -> Option<Head> {
+        Some(self.core.applied.audit_log().boundary(number)?.head)
     }
 
     /// The start of the newest part of the audit history without a gap. `None` on a complete node.

@@ -51,6 +51,15 @@ pub(super) fn write(dir: &Path, gaps: &[Gap]) -> Result<(), FileError> {
     sync_dir(dir).on(dir)
 }
 
+/// Renames a snapshot without gaps, so that it has this one. Returns the new path.
+pub(crate) fn add_gap(snapshot: &Path, gap: Gap) -> Result<PathBuf, FileError> {
+    let gaps = [gap];
+    let renamed = snapshot.with_file_name(format!("partial{}.snap", name_suffix(&gaps)));
+    write(snapshot.parent().unwrap_or(Path::new(".")), &gaps)?;
+    std::fs::rename(snapshot, &renamed).on(snapshot)?;
+    Ok(renamed)
+}
+
 /// Whether `path` is a list of other gaps than `gaps`.
 pub(super) fn is_other_list(path: &Path, gaps: &[Gap]) -> bool {
     path.extension() == Some(EXTENSION.as_ref()) && !path.ends_with(file_name(&digest(gaps)))

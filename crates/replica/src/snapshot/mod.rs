@@ -23,6 +23,7 @@ pub use self::file::SnapshotFileError;
 
 pub(crate) use self::build::SnapshotBuilder;
 pub(crate) use self::file::{SnapshotReader, parse_header};
+pub(crate) use self::gaps::add_gap;
 pub(crate) use self::install::ReceivedSnapshot;
 pub(crate) use self::staging::StagedEntries;
 pub(crate) use self::store::{

@@ -25,6 +25,8 @@ use crate::key_journal::JournalTerms;
 /// The size of a message in a stream.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// About how many segments of a manifest have their Merkle frontier, which takes up to a kilobyte.
+const FRONTIERS_MAX: usize = 256;
 
 type ChunkSender = mpsc::Sender<Result<Chunk, RequestError>>;
 
@@ -161,11 +163,16 @@ async fn list_segments(
     (manifest.audit_first, manifest.audit_first_hash) = (start.head.size, start.head.hash.to_vec());
     let segments = hosted.replica.audit_segments();
     hosted.require_complete_history()?;
+    let stride = segments.len().div_ceil(FRONTIERS_MAX) as u64;
     for (number, entries) in segments {
         let end = entries.end.min(size);
         if number >= start.segment && entries.start < end {
             let hash = audit_hash_at(hosted, end).await?;
-            manifest.segments.push(BackupSegment { number, end, hash });
+            let before = hosted.replica.audit_head_before(number);
+            let before = before.filter(|_| number.is_multiple_of(stride) || end == size);
+            let frontier_before =
+                before.iter().flat_map(Head::frontier).map(|node| node.to_vec()).collect();
+            manifest.segments.push(BackupSegment { number, end, hash, frontier_before });
         }
     }
     Ok(())

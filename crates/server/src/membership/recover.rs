@@ -282,7 +282,7 @@ async fn become_sole_member(
     Ok(number)
 }
 
-/// The parts of the recovery's txn that need [`conclave_proto::Feature::Regions`].
+/// The parts of the recovery's txn that depend on the options and on the feature level.
 #[derive(Default)]
 struct RecoveryExtras {
     writes: Vec<Write>,
@@ -299,6 +299,18 @@ fn recovery_extras(
     let (mut extras, level) = (RecoveryExtras::default(), hosted.feature_level());
     let recovered = hosted.dir.recovered.as_ref();
     let Some(from) = recovered else { return Ok(extras) };
+    let start_guard = hosted.replica.view().guard(&AuditStart::RECORD);
+    let first = hosted.audit_start()?.head.size;
+    // The kept history has no gap, so the entries before the last gap go too.
+    if from.accept_audit_loss
+        && let Some(start) = hosted.replica.audit_start_after_gaps()
+        && start.head.size > first
+    {
+        guards.insert(AuditStart::RECORD, start_guard);
+        extras.parameters.push(("lostAuditFirst", first.to_string()));
+        extras.parameters.push(("lostAuditEnd", start.head.size.to_string()));
+        extras.writes.push(start.to_write());
+    }
     let restore = RestoreStart::read(hosted, from)?;
     // An older node would serve the held clients, or misread the keys from the journal.
     let hold_level = if from.hold_clients { Feature::Regions.level() } else { 0 };
@@ -318,18 +330,6 @@ fn recovery_extras(
     }
     if Feature::KeyJournal.is_in(next_level) {
         extras.writes.push(restore.write);
-    }
-    let start_guard = hosted.replica.view().guard(&AuditStart::RECORD);
-    let first = hosted.audit_start()?.head.size;
-    // The kept history has no gap, so the entries before the last gap go too.
-    if from.accept_audit_loss
-        && let Some(start) = hosted.replica.audit_start_after_gaps()
-        && start.head.size > first
-    {
-        guards.insert(AuditStart::RECORD, start_guard);
-        extras.parameters.push(("lostAuditFirst", first.to_string()));
-        extras.parameters.push(("lostAuditEnd", start.head.size.to_string()));
-        extras.writes.push(start.to_write());
     }
     if from.hold_clients {
         let hold = ClientHold { since_ms: hosted.replica.own_clock_ms() };

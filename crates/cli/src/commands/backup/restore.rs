@@ -7,7 +7,8 @@ use std::{fmt::Display, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use conclave_backup::{
-    BackupError, Catalog, DownloadedBackup, Location, Manifest, Repository, SignedManifest,
+    AuditLoss, BackupError, Catalog, DownloadedBackup, Location, Manifest, Repository,
+    SignedManifest,
 };
 use conclave_pki::domain::DomainId;
 use conclave_seal::{operator_share::OperatorShare, pool::PoolError};
@@ -78,14 +79,22 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let id = &repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default();
     let shares = read_or_prompt(app, &args.share_files)?;
     let domain = domain_of(&shares)?;
-    let (signed, backup) =
-        app.wait("verifying", download(&repository, id, domain)).await.map_err(|error| {
-            match CliError::from(error) {
-                CliError::Unproven(message) => CliError::Unproven(message + OTHER_BACKUP_HINT),
-                error => error,
-            }
+    let (signed, backup, audit_loss) = app
+        .wait("verifying", download(&repository, id, domain))
+        .await
+        .map_err(|error| match CliError::from(error) {
+            CliError::Unproven(message) => CliError::Unproven(message + OTHER_BACKUP_HINT),
+            error => error,
         })?;
     let mut options = args.flags.options();
+    if let Some(loss) = audit_loss.as_ref().filter(|_| !options.accept_audit_loss) {
+        return Err(CliError::Unproven(format!(
+            "backup {id} cannot be restored: {}{OTHER_BACKUP_HINT}\nBackups share their audit files. \
+             If you have no intact copy, --accept-audit-loss restores the keys without {}.",
+            printable(&loss.defect.to_string()),
+            describe_entries(loss)
+        )));
+    }
     if let Some(config) = &args.config {
         recovery::check_target(config, &DomainTerms::read(&backup.keys)?, &options)?;
     }
@@ -100,6 +109,13 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     options.saved_keys = Some(Arc::clone(&saved));
 
     let mut report = to_text(manifest) + &saved_keys::to_text(saved.summary());
+    if let Some(loss) = &audit_loss {
+        report += &format!(
+            "\nWARNING: The domain gives up {}, because {}. Keep your exports, and a copy of this repository.\n",
+            describe_entries(loss),
+            printable(&loss.defect.to_string())
+        );
+    }
     let mut newer = Vec::new();
     let catalog = repository.catalog().await.unwrap_or_else(|error| {
         report += &format!("\nNewer backups were not used: {}\n", printable(&error.to_string()));
@@ -156,6 +172,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let describe = |mut json: Value| {
         json["backup"] = with_history(to_json(manifest), catalog.get(id));
         json["journal"] = saved_keys::to_json(saved.summary());
+        json["lost_audit"] = json!(audit_loss.as_ref().map(audit_loss_json));
         json["undone"] = lost.to_json();
         json
     };
@@ -173,6 +190,14 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let created = app.wait("creating the data directory", created).await?;
     let json = describe(recover::created_json(&created));
     app.show(&json, |out| recover::write_next_steps(out, &created, config, &summary))
+}
+
+fn describe_entries(AuditLoss { entries, .. }: &AuditLoss) -> String {
+    format!("the audit entries {} to {}", entries.start, entries.end - 1)
+}
+
+fn audit_loss_json(AuditLoss { entries, defect }: &AuditLoss) -> Value {
+    json!({ "first": entries.start, "end": entries.end, "reason": defect.to_string() })
 }
 
 /// Names the backup `id` if another backup may fit the shares.
@@ -203,11 +228,11 @@ async fn download(
     repository: &Repository,
     id: &str,
     domain: DomainId,
-) -> Result<(SignedManifest, DownloadedBackup), BackupError> {
+) -> Result<(SignedManifest, DownloadedBackup, Option<AuditLoss>), BackupError> {
     let signed = repository.manifest(id).await.map_err(|defect| defect.of(id))?;
     let manifest = signed.authenticate(domain).map_err(|defect| defect.of(id))?;
-    let backup = repository.download(manifest).await?;
-    Ok((signed, backup))
+    let (backup, audit_loss) = repository.download_what_is_left(manifest).await?;
+    Ok((signed, backup, audit_loss))
 }
 
 async fn add_newer_backup(

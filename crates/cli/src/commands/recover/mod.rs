@@ -57,8 +57,8 @@ pub(crate) struct RecoveryFlags {
     /// Add the region of this node's certificate to the allowed regions. The change is audited.
     #[arg(long, value_name = "REGION")]
     add_region: Option<RegionName>,
-    /// Go on although the node had not fetched the whole audit history. The domain gives up the
-    /// entries that `recover inspect` names, and the loss is audited.
+    /// Go on although the node had not fetched the whole audit history, or an audit file of the backup
+    /// is unusable. Without this flag, the command names the lost entries. The loss is audited.
     #[arg(long)]
     accept_audit_loss: bool,
 }

@@ -3,6 +3,7 @@
 //! `CONCLAVE_JOURNAL_KEYS` sets the number of keys in each group that a test creates. Above 1,000,
 //! a group fills several journal objects.
 
+mod audit_loss;
 mod crash;
 mod damage;
 #[cfg(feature = "s3")]
