@@ -48,6 +48,15 @@ pub struct CreatedBackup {
     pub(crate) coverage: JournalCoverage,
 }
 
+/// What a new backup does with the audit segments that the repository has already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SharedSegments {
+    /// Verifies and repairs them.
+    Reread,
+    /// Relies on an earlier backup's verification, because keys must be saved quickly.
+    Trust,
+}
+
 impl Repository {
     /// Adds a backup that `domain` has signed. The manifest is written last, so an interrupted
     /// backup is invisible.
@@ -59,11 +68,27 @@ impl Repository {
         source: &S,
         domain: DomainId,
     ) -> Result<CreatedBackup, S::Error> {
+        self.create_with(source, domain, SharedSegments::Reread).await
+    }
+
+    /// Like [`Repository::create`], with a choice about the older audit log.
+    ///
+    /// # Errors
+    /// If the node or the store fails.
+    pub async fn create_with<S: BackupSource>(
+        &self,
+        source: &S,
+        domain: DomainId,
+        shared: SharedSegments,
+    ) -> Result<CreatedBackup, S::Error> {
         let (snapshot, manifest_file) = receive(source).await?;
         let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
         let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
         let (mut written_bytes, mut repaired) = (manifest.snapshot_bytes, Vec::new());
         for segment in &manifest.segments {
+            if shared == SharedSegments::Trust && self.reader(&segment.object()).await.is_ok() {
+                continue;
+            }
             match self.segment_file(manifest, segment).await {
                 Ok(_) => continue,
                 Err(BackupError::Invalid { defect: Defect::Missing { .. }, .. }) => {}

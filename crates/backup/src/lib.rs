@@ -47,13 +47,13 @@ mod storage;
 mod verify;
 
 pub use catalog::{Catalog, ListedBackup};
-pub use create::{BackupSource, CreatedBackup};
+pub use create::{BackupSource, CreatedBackup, SharedSegments};
 pub use download::AuditLoss;
 pub use error::{BackupError, Defect};
 pub use identity::identity_object;
 pub use journal::{
-    EncodedObject, JOURNAL_FORMAT, Journal, JournalCoverage, JournalFault, JournalObject,
-    JournalProblem, OBJECT_BYTES_MAX, ObjectName, read_restores, write_restores,
+    Damage, EncodedObject, JOURNAL_FORMAT, Journal, JournalCoverage, JournalFault, JournalObject,
+    JournalProblem, OBJECT_BYTES_MAX, ObjectName, Scrubbed, read_restores, write_restores,
 };
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
 pub use neighbours::directory_neighbour;

@@ -209,7 +209,7 @@ impl Repository {
         file.await.map_err(|defect| defect.of(&manifest.id))
     }
 
-    async fn copy_snapshot(
+    pub(crate) async fn copy_snapshot(
         &self,
         manifest: &Manifest,
         mut copy: Option<ScratchFile>,

@@ -34,6 +34,7 @@ pub(crate) struct JournalTerms {
 #[derive(Debug, Default)]
 pub(crate) struct JournalProgress {
     wants_backup: AtomicBool,
+    damaged_index: AtomicU64,
     checked_start: AtomicU64,
     restore: Mutex<RestoreOutcome>,
 }
@@ -112,6 +113,16 @@ impl JournalProgress {
 
     pub(crate) fn set_wants_backup(&self, wants_backup: bool) {
         self.wants_backup.store(wants_backup, Ordering::Relaxed);
+    }
+
+    /// Whether a backup at `log_index` is from before the last damage that this node has found.
+    pub(crate) fn precedes_damage(&self, log_index: u64) -> bool {
+        log_index <= self.damaged_index.load(Ordering::Relaxed)
+    }
+
+    /// Asks the backup job for a backup after `log_index`.
+    pub(crate) fn note_damage(&self, log_index: u64) {
+        self.damaged_index.fetch_max(log_index, Ordering::Relaxed);
     }
 
     /// The last start of the journal for which the findings tell whether this node has the repository.

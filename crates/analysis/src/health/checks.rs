@@ -379,7 +379,12 @@ mod tests {
             let owner = match of_keys.iter().any(|prefix| code.starts_with(prefix)) {
                 true => "keys",
                 false if code.starts_with("link-") => "link",
-                false if ["journal-failing", "journal-objects-kept"].contains(&&*code) => "journal",
+                false
+                    if ["journal-damaged", "journal-failing", "journal-objects-kept"]
+                        .contains(&&*code) =>
+                {
+                    "journal"
+                }
                 false => "n2",
             };
             assert_eq!(problems, [format!("{code} {owner}")]);

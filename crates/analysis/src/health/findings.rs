@@ -109,6 +109,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "does not share the repository of the key journal",
             "check the mount on this node, and give all nodes the same bucket or shared directory in `[backup]`. Only if the repository has moved or is lost, run `conclave backup journal set MODE --adopt`",
         ),
+        FindingKind::JournalDamaged => failure(
+            JOURNAL,
+            "could not restore all keys from its repository",
+            "the leader makes a new backup by itself; if this stays, read its log. Check the storage, and who can write there",
+        ),
         FindingKind::JournalObjectsKept => warning(
             JOURNAL,
             "keeps journal objects of another history",

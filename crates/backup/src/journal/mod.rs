@@ -8,12 +8,14 @@
 //! - `object`: the name and the format of an object.
 //! - `coverage`: the objects that a backup or a disk covers.
 //! - `write` and `read`: add an object, and read the objects that a restore needs.
+//! - `scrub`: rereads the newest backup and its objects.
 //! - `problem`: what can be wrong with an object.
 
 mod coverage;
 mod object;
 mod problem;
 mod read;
+mod scrub;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -23,3 +25,4 @@ pub(crate) use object::FOLDER as JOURNAL_FOLDER;
 pub use object::{EncodedObject, JOURNAL_FORMAT, JournalObject, OBJECT_BYTES_MAX, ObjectName};
 pub use problem::{JournalFault, JournalProblem};
 pub use read::Journal;
+pub use scrub::{Damage, Scrubbed};

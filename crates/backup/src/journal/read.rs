@@ -90,7 +90,7 @@ impl Repository {
         Ok(journal)
     }
 
-    async fn read_journal_object(
+    pub(super) async fn read_journal_object(
         &self,
         name: ObjectName,
         domain: DomainId,

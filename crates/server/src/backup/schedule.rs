@@ -5,7 +5,8 @@
 //! does the work, and with a folder on each machine, each node fills its own folder.
 //!
 //! The leader also makes a backup when the key journal has none to extend: after the journal was
-//! turned on, and after a change of the domain key or of the operator shares.
+//! turned on, and after a change of the domain key or of the operator shares. And it makes one when
+//! the scrub has found damage.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +16,7 @@ use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{
     BackupError, BackupSource, Catalog, CreatedBackup, Manifest, Pruned, Repository, Segment,
-    VerifiedSegments,
+    SharedSegments, VerifiedSegments,
 };
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::create_backup_response::Chunk;
@@ -51,7 +52,14 @@ pub(crate) async fn run_backup_job(host: DomainHost) {
     let DomainHost { node, hosted } = &host;
     let Some(schedule) = &node.config.backup else { return };
     let access = RepositoryAccess::new(hosted, &schedule.to);
-    let mut job = BackupJob { host: &host, schedule, access, newest: None, owes_retention: false };
+    let mut job = BackupJob {
+        host: &host,
+        schedule,
+        access,
+        newest: None,
+        owes_retention: false,
+        last_full_run: Instant::now(),
+    };
     let mut pause = RETRY_AFTER_MIN;
     let mut journal_pause = POLL_INTERVAL;
     loop {
@@ -88,6 +96,8 @@ struct BackupJob<'a> {
     newest: Option<KnownBackup>,
     /// Whether an outage has interrupted the retention, which runs only after a new backup.
     owes_retention: bool,
+    /// When this job has last verified a whole backup, with its audit log.
+    last_full_run: Instant,
 }
 
 struct KnownBackup {
@@ -131,6 +141,7 @@ impl BackupJob<'_> {
         let is_recent = newest.is_some_and(|newest| {
             newest.age(now_ms, Instant::now()) < wait
                 && Some(newest.operator_generation) == generation
+                && !hosted.journal.precedes_damage(newest.log_index)
         });
         // A partial node has its own finding, and makes its backup once the history is complete.
         let is_complete = hosted.replica.history().missing.is_empty();
@@ -143,19 +154,30 @@ impl BackupJob<'_> {
         let hosted = &self.host.hosted;
         let location = &self.schedule.to;
         let previous = self.newest.take();
+        // Repeated damage must not put off the full runs for ever.
+        let only_heals = self.last_full_run.elapsed() < self.schedule.every
+            && !self.owes_retention
+            && previous.as_ref().is_some_and(|it| hosted.journal.precedes_damage(it.log_index));
         let repository = self.access.open(None).await?;
         self.newest = self.find_recent(&repository, previous).await?;
         if self.newest.is_some() {
+            self.last_full_run = Instant::now();
             hosted.journal.set_wants_backup(false);
             return Ok(());
         }
-        let created = repository.create(&*self, hosted.known_id()).await?;
+        let shared = if only_heals { SharedSegments::Trust } else { SharedSegments::Reread };
+        let created = repository.create_with(&*self, hosted.known_id(), shared).await?;
         for defect in &created.repaired {
             warn!(%location, %defect, "repaired a damaged file of earlier backups; check the storage");
         }
         self.record(&repository, &created.manifest).await?;
         self.newest = Some(KnownBackup::new(&created.manifest));
         hosted.journal.set_wants_backup(false);
+        if only_heals {
+            info!(%location, id = created.manifest.id, "healed the repository with a new backup");
+            return Ok(());
+        }
+        self.last_full_run = Instant::now();
         let retention = self.apply_retention(&repository, &created).await;
         // Only one further attempt, because credentials without the right to list look like an outage.
         self.owes_retention =

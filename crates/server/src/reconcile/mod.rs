@@ -35,6 +35,7 @@ use crate::audit_history::HISTORY_REPORT_INTERVAL;
 use crate::backup::journal::repository_check::check_repository;
 use crate::backup::journal::restore::run_key_restore;
 use crate::backup::journal::save::run_key_journal;
+use crate::backup::journal::scrub::scrub_repository;
 use crate::backup::schedule::run_backup_job;
 use crate::disk_space::report::watch_disk;
 use crate::hosted::HostedDomain;
@@ -79,6 +80,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("backup", both(), run_backup_job);
     tasks.keep_running("key journal", both(), run_key_journal);
     tasks.keep_running("journal repository", both(), check_repository);
+    tasks.keep_running("journal scrub", both(), scrub_repository);
     tasks.keep_running("key restore", both(), run_key_restore);
     tasks.keep_running("links", (both(), tasks.clone()), serve_links);
     tasks.keep_running("issuers", (both(), tasks.clone()), serve_issuers);

@@ -3,11 +3,13 @@
 //!
 //! - `save`: the leader copies the keys that have a *marker* into the repository.
 //! - `repository_check`: each node checks that all nodes use the same repository.
+//! - `scrub`: the leader rereads the saved files, and heals damage with a new backup.
 //! - `restore`: a recovered node adds the saved keys, before it serves.
 
 pub(crate) mod repository_check;
 pub(crate) mod restore;
 pub(crate) mod save;
+pub(crate) mod scrub;
 
 use std::time::Duration;
 

@@ -1,0 +1,77 @@
+//! Rereads what a restore needs for the keys: the newest backup's manifest and snapshot, and each
+//! confirmed object since.
+
+use conclave_pki::domain::DomainId;
+
+use super::object::ObjectName;
+use super::problem::{JournalFault, JournalProblem};
+use crate::error::{BackupError, Defect};
+use crate::repository::{Repository, parse_id};
+use crate::root::Root;
+
+/// How much a scrub has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Scrubbed {
+    /// The length of the snapshot.
+    pub snapshot_bytes: u64,
+    /// The objects of the key journal.
+    pub objects: u64,
+}
+
+/// Why a restore would fail, or lose keys. The message has no text from the store.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum Damage {
+    #[error("no backup of this history is left")]
+    NoBackup,
+    #[error("the newest backup, {id}, is unusable")]
+    Backup { id: String, defect: Defect },
+    #[error("{} is {}", .0.object, .0.fault.code())]
+    Object(JournalProblem),
+}
+
+impl Repository {
+    /// Checks the newest backup whose log index `is_own` accepts, and the chain of objects from
+    /// `confirmed` back to it. A file of a newer format ends the check.
+    ///
+    /// # Errors
+    /// If the listing fails.
+    pub async fn scrub(
+        &self,
+        domain: DomainId,
+        is_own: impl Fn(u64) -> bool,
+        confirmed: Option<ObjectName>,
+    ) -> Result<Result<Scrubbed, Damage>, BackupError> {
+        let listed = self.list_manifests(&[Root::Given]).await?;
+        let backups = listed.into_iter().filter_map(|(id, _)| Some((parse_id(&id)?.1, id)));
+        let Some((covered, id)) = backups.filter(|(log_index, _)| is_own(*log_index)).max() else {
+            return Ok(Err(Damage::NoBackup));
+        };
+        let mut read = Scrubbed::default();
+        match self.scrub_snapshot(&id, domain).await {
+            Ok(bytes) => read.snapshot_bytes = bytes,
+            Err(BackupError::Invalid { defect: Defect::Format(_), .. }) => return Ok(Ok(read)),
+            Err(BackupError::Invalid { id, defect }) => {
+                return Ok(Err(Damage::Backup { id, defect }));
+            }
+            Err(error) => return Err(error),
+        }
+        let mut next = confirmed;
+        while let Some(name) = next.filter(|name| name.log_index > covered) {
+            next = match self.read_journal_object(name, domain).await {
+                Ok(object) => object.previous,
+                Err(JournalFault::Newer) => None,
+                Err(fault) => return Ok(Err(Damage::Object(fault.of(name)))),
+            };
+            read.objects += 1;
+        }
+        Ok(Ok(read))
+    }
+
+    async fn scrub_snapshot(&self, id: &str, domain: DomainId) -> Result<u64, BackupError> {
+        let signed = self.manifest_under(Root::Given, id).await.map_err(|defect| defect.of(id))?;
+        let manifest = signed.authenticate(domain).map_err(|defect| defect.of(id))?;
+        self.copy_snapshot(manifest, None).await?;
+        Ok(manifest.snapshot_bytes)
+    }
+}
