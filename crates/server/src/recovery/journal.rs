@@ -22,7 +22,7 @@ use conclave_pki::RegionName;
 use conclave_proto::record::{JournalEntry, LogRange, StagedKeys, Unsaved};
 use conclave_replica::recovery::read_keeping;
 use conclave_seal::{DomainId, Keyring};
-use conclave_store::{Kind, RecordId, View, public};
+use conclave_store::{Kind, MemoryStore, RecordId, View, public};
 use zeroize::Zeroizing;
 
 use crate::data_dir::files::FORMAT;
@@ -78,6 +78,9 @@ pub(super) async fn collect_saved_keys(
         Err(BackupError::Record(error)) => return Err(error.into()),
         Err(error) => summary.listing_error = Some(error.to_string()),
     }
+    if source.terms.has_journal() && journal.objects.is_empty() {
+        summary.unread_location = find_unread_location(&contents.keys, repository).await?;
+    }
     summary.ignored_objects = options.until_ms.map_or(0, |until_ms| journal.drop_after(until_ms));
     // The entries of the newest history count as the newest, whatever its log index.
     let mut objects = std::mem::take(&mut journal.objects);
@@ -125,6 +128,24 @@ pub(super) async fn collect_saved_keys(
         preview.add_keys(&staged.keys, &saved_ms, &mut summary).await?;
     }
     Ok(SavedKeys { source: source.clone(), staged, summary })
+}
+
+/// The recorded location of the journal, unless `repository` shows that it is from there.
+async fn find_unread_location(
+    records: &MemoryStore,
+    repository: &Repository,
+) -> Result<Option<String>, RecoverError> {
+    let adopted = public::JOURNAL_REPOSITORY.read(records)?.unwrap_or_default();
+    if !adopted.id.is_empty() {
+        let is_read = repository.has_identity(&adopted.id).await.unwrap_or(false);
+        return Ok((!is_read).then_some(adopted.location));
+    }
+    // The repositories of version 0.4 have no identity.
+    let backups = public::VERIFIED_BACKUPS.read(records)?.unwrap_or_default().backups;
+    let Some(scheduled) = backups.into_iter().rfind(|backup| backup.journal.is_some()) else {
+        return Ok(None);
+    };
+    Ok(repository.manifest(&scheduled.id).await.is_err().then_some(scheduled.location))
 }
 
 /// The saved states of keys that still wait for the journal in the source.

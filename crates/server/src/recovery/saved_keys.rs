@@ -38,6 +38,8 @@ pub struct JournalSummary {
     pub problems: Vec<JournalProblem>,
     /// Why the objects could not be listed.
     pub listing_error: Option<String>,
+    /// Where the source's nodes kept the journal, if the given repository is neither that one nor a copy.
+    pub unread_location: Option<String>,
     /// The objects after [`JournalOptions::until_ms`](super::JournalOptions::until_ms).
     pub ignored_objects: usize,
     /// The cluster time of the newest object that is used.

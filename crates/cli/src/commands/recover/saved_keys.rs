@@ -117,6 +117,11 @@ fn describe(journal: &JournalSummary) -> String {
         ));
     }
     lines.push(describe_mode(journal.mode));
+    if let Some(location) = &journal.unread_location {
+        lines.push(format!(
+            "WARNING: The nodes kept the key journal in {location}, and this does not look like that repository. If it is not, newer keys are left behind: use that repository or a copy of it, if you can."
+        ));
+    }
     if journal.was_interrupted {
         lines.push("WARNING: The key journal was off or in another location for a time, and may lack the keys of that time. Only a newer backup has them.".into());
     }
@@ -144,6 +149,9 @@ fn describe_mode(mode: JournalMode) -> String {
 
 fn describe_gains(journal: &JournalSummary) -> String {
     match journal.keys.iter().map(|key| key.saved_ms).max() {
+        None if journal.unread_location.is_some() || journal.listing_error.is_some() => {
+            "not read".to_owned()
+        }
         None => "no new keys and no new versions".to_owned(),
         Some(last_ms) => format!(
             "{} and {}, the last from {}",
@@ -230,6 +238,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "mode": journal.mode.name(),
         "new_keys": new_keys(journal),
         "new_versions": new_versions(journal),
+        "unread_location": journal.unread_location,
         "last_saved": journal.last_ms.map(utc),
         "keys": Vec::from_iter(keys),
         "stored_keys": stored_keys,

@@ -115,3 +115,17 @@ fn nodes_without_a_repository_do_not_get_the_mode_require() {
     }
     assert!(call("status").unwrap()["problems"].to_string().contains("has no section [backup]"));
 }
+
+#[test]
+fn the_restore_of_a_backup_from_another_place_names_the_journal_that_it_has_not_read() {
+    let site = Site::with_folder(1, &[]);
+    site.turn_on("require");
+    let manual = site.path("manual").display().to_string();
+    site.call(&format!("backup create --to {manual}"));
+    let unread = |location: &str| {
+        let mut dry_run = site.with_shares(&format!("backup restore {location} --dry-run"));
+        json(&mut dry_run).unwrap()["journal"]["unread_location"].as_str().map(str::to_owned)
+    };
+    assert_eq!(unread(&manual), Some(format!("n1:{}", site.location)));
+    assert_eq!(unread(&site.location), None);
+}
