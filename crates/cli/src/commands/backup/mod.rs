@@ -1,6 +1,7 @@
 //! `conclave backup`: creates, lists, verifies and restores backups. Only `create` and `journal`
 //! need a cluster.
 
+mod configured_journal;
 mod create;
 mod histories;
 mod journal;

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::{
+    configured_journal,
     histories::{describe_split, describe_superseded, with_history},
     lost_changes::LostChanges,
     summary::{to_json, to_text},
@@ -105,10 +106,24 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let source =
         RecoveryInput::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
     let saved = recovery::read_saved_keys(&source, &repository, &shares, &journal_options);
-    let saved = Arc::new(app.wait("reading the key journal", saved).await?);
+    let mut saved = app.wait("reading the key journal", saved).await?;
+    let mut journal_note = None;
+    if let Some(config) = args.config.as_ref().filter(|_| saved.summary().unread_location.is_some())
+    {
+        let read = configured_journal::read(config, (manifest, &source), &shares, &journal_options);
+        match app.wait("reading the configured location", read).await {
+            Ok(Some((keys, note))) => (saved, journal_note) = (keys, Some(note)),
+            Ok(None) => {}
+            Err(error) => {
+                journal_note = Some(format!("The location in [backup] was not read: {error}"))
+            }
+        }
+    }
+    let saved = Arc::new(saved);
     options.saved_keys = Some(Arc::clone(&saved));
 
     let mut report = to_text(manifest) + &saved_keys::to_text(saved.summary());
+    report.extend(journal_note.as_deref().map(|note| printable(note) + "\n"));
     if let Some(loss) = &audit_loss {
         report += &format!(
             "\nWARNING: The domain gives up {}, because {}. Keep your exports, and a copy of this repository.\n",
@@ -172,6 +187,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let describe = |mut json: Value| {
         json["backup"] = with_history(to_json(manifest), catalog.get(id));
         json["journal"] = saved_keys::to_json(saved.summary());
+        json["journal"]["note"] = json!(journal_note);
         json["lost_audit"] = json!(audit_loss.as_ref().map(audit_loss_json));
         json["undone"] = lost.to_json();
         json

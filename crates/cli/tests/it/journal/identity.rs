@@ -117,8 +117,8 @@ fn nodes_without_a_repository_do_not_get_the_mode_require() {
 }
 
 #[test]
-fn the_restore_of_a_backup_from_another_place_names_the_journal_that_it_has_not_read() {
-    let site = Site::with_folder(1, &[]);
+fn the_restore_of_a_backup_from_another_place_reads_the_configured_journal_or_names_it() {
+    let mut site = Site::with_folder(1, &[]);
     site.turn_on("require");
     let manual = site.path("manual").display().to_string();
     site.call(&format!("backup create --to {manual}"));
@@ -128,4 +128,10 @@ fn the_restore_of_a_backup_from_another_place_names_the_journal_that_it_has_not_
     };
     assert_eq!(unread(&manual), Some(format!("n1:{}", site.location)));
     assert_eq!(unread(&site.location), None);
+
+    let later = site.create_keys(1);
+    site.destroy();
+    site.location = manual;
+    assert_eq!(site.restore(&[])["journal"]["new_keys"], 1);
+    site.assert_decrypts(&later);
 }
