@@ -15,6 +15,7 @@ export function nameField(label, control, kind, readPrefix = () => "") {
   control.setAttribute("aria-describedby", problem.id);
   control.addEventListener("input", async () => {
     const name = control.value.trim();
+    replace(problem);
     // The action checks the name again, and reports a console that does not answer.
     let text = name && (await call("names/check", { [kind]: name }).catch(() => ""));
     const prefix = readPrefix();
