@@ -22,7 +22,7 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
     vec![
         job(&["backup"], Row::new("scheduled backups", ALWAYS, |_| probe(backs_up))),
         job(
-            &["key journal", "journal repository", "key restore"],
+            &["key journal", "journal repository", "journal scrub", "key restore"],
             Row::new("the key journal", ALWAYS, |_| probe(saves_keys)),
         ),
         job(
