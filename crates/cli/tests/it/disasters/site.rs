@@ -243,6 +243,7 @@ impl Site {
         self.run_with_shares(&format!(
             "certificate ca enable --in issuing-ca.pem --client-lifetime 1d --enrolment two-person {terms}"
         ));
+        fs::remove_file(self.path("issuing-ca.pem")).unwrap();
     }
 
     /// Applies the only file of the domain's desired state.

@@ -127,8 +127,11 @@ fn keeps_expiry(site: &mut Site) -> Probe {
 }
 
 fn mark_people(site: &mut Site) -> Probe {
-    site.enable_ca("", "--person dev --person auditor --tokens machines");
-    std::fs::remove_file(site.path("issuing-ca.pem")).unwrap();
+    // These terms replace those of the row for the nodes' renewal, and so repeat them.
+    site.enable_ca(
+        "--nodes",
+        "--node-lifetime 14d --person dev --person auditor --tokens machines",
+    );
     probe(|site| {
         let ca = site.json("certificate ca status");
         require(
