@@ -274,7 +274,9 @@ impl DomainState {
         }
         let plan = decide_blocking(&mut self.context(caller), request).expect("a decision");
         let entry = self.keyring.decrypt_entry(&plan.body.audit).expect("our own entry").entry;
-        let (reply, revision) = match self.store.commit(plan.body, now_ms()) {
+        // On a busy machine, a second look at the clock could make the decision too old.
+        let decided_ms = plan.body.now_ms;
+        let (reply, revision) = match self.store.commit(plan.body, decided_ms) {
             Outcome::Committed(revision) => {
                 self.entries.push(entry);
                 (plan.reply, revision)
