@@ -49,10 +49,26 @@ pub(super) async fn change_voters(cluster: &Cluster, via: u64, voters: &[u64], t
                 tracing::info!(%reason, "refused");
                 None
             }
+            Err(MembershipError::Conflict) => None,
             Err(error) => panic!("{error}"),
         }
     })
     .await
+}
+
+/// Asks node 1 for voters that do not answer. The isolation cancels their writes, which can still
+/// reach the log, so the request may conflict first.
+async fn begin_joint_configuration(cluster: &Cluster, voters: &[u64], text: &str) {
+    let response = eventually("a change without a conflict", async || {
+        let deadline = std::time::Instant::now() + Duration::from_millis(800);
+        let guards = BTreeMap::new();
+        let response =
+            cluster.node(1).change_members(voters, change(text), &guards, deadline).await;
+        Some(response).filter(|it| !matches!(it, Err(MembershipError::Conflict)))
+    })
+    .await;
+    assert!(matches!(response, Err(MembershipError::OutcomeUnknown(_))), "{response:?}");
+    eventually("the joint entry", async || cluster.node(1).status().is_joint.then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -184,13 +200,7 @@ async fn a_half_done_admission_is_taken_back() {
     for id in [2, 3] {
         cluster.links.isolate(id, true);
     }
-    let deadline = std::time::Instant::now() + Duration::from_millis(800);
-    let response = cluster
-        .node(1)
-        .change_members(&[1, 2, 3], change("three"), &BTreeMap::new(), deadline)
-        .await;
-    assert!(matches!(response, Err(MembershipError::OutcomeUnknown(_))), "{response:?}");
-    assert!(cluster.node(1).status().is_joint);
+    begin_joint_configuration(&cluster, &[1, 2, 3], "three").await;
     cluster.stop(1).await;
     for id in [2, 3] {
         cluster.links.isolate(id, false);
@@ -214,11 +224,7 @@ async fn the_admission_of_a_single_voter_passes_through_a_joint_configuration() 
     cluster.commit(1, 1).await;
     add_learners(&mut cluster, 1, &[2]).await;
     cluster.links.isolate(2, true);
-    let deadline = std::time::Instant::now() + Duration::from_millis(800);
-    let response =
-        cluster.node(1).change_members(&[1, 2], change("two"), &BTreeMap::new(), deadline).await;
-    assert!(matches!(response, Err(MembershipError::OutcomeUnknown(_))), "{response:?}");
-    assert!(cluster.node(1).status().is_joint);
+    begin_joint_configuration(&cluster, &[1, 2], "two").await;
 }
 
 /// The first attempt of an addition arrives after a retry has added the node, and an operator has
