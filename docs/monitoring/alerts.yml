@@ -461,7 +461,7 @@ groups:
         labels: { severity: warning }
         annotations:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeyjournalbehind"
-          summary: "A key version of {{ $labels.job }} has waited {{ $value | humanizeDuration }} for the key journal"
+          summary: "A change of {{ $labels.job }} has waited {{ $value | humanizeDuration }} for the key journal"
           description: "`conclave doctor` names the cause. Under the mode `require`, new keys do not work meanwhile."
       - alert: ConclaveKeyJournalRepositoryDiffers
         expr: conclave_findings{kind="journal-repository-differs"} > 0

@@ -21,6 +21,8 @@ const SHOWN_PER_ACTION: usize = 20;
 #[derive(Default)]
 pub struct ChangeList {
     by_action: BTreeMap<String, Vec<LostChange>>,
+    /// Whether the repository keeps the new material of these changes.
+    pub has_importable_keys: bool,
 }
 
 struct LostChange {
@@ -83,14 +85,28 @@ impl ChangeList {
 
     /// A paragraph for each action. Empty without changes.
     pub fn to_text(&self) -> String {
+        self.describe(true)
+    }
+
+    /// Like [`Self::to_text`], for changes that stay in effect.
+    pub fn to_text_without_advice(&self) -> String {
+        self.describe(false)
+    }
+
+    fn describe(&self, is_undone: bool) -> String {
         let mut text = String::new();
         for (action, changes) in &self.by_action {
-            text += &format!(
-                "\n{}, {} in total{}:\n",
-                printable(action),
-                changes.len(),
-                effect(action, changes.iter().any(|it| it.details.contains(":key/mrk-")))
-            );
+            let has_multi_region_key = changes.iter().any(|it| it.details.contains(":key/mrk-"));
+            let makes_material = changes.iter().any(|it| it.new_material.is_some())
+                || action == AuditAction::CreateStoredKey.name();
+            let advice = match is_undone {
+                false => "",
+                true if makes_material && self.has_importable_keys => {
+                    " (the saved material returns with `conclave backup import-keys`)"
+                }
+                true => effect(action, has_multi_region_key),
+            };
+            text += &format!("\n{}, {} in total{}:\n", printable(action), changes.len(), advice);
             for LostChange { time_ms, principal, details, .. } in
                 changes.iter().take(SHOWN_PER_ACTION)
             {
@@ -100,7 +116,8 @@ impl ChangeList {
             if changes.len() > SHOWN_PER_ACTION {
                 text += "  … (--output json lists all)\n";
             }
-            for command in changes.iter().filter_map(|change| change.command.as_ref()) {
+            for command in changes.iter().filter_map(|it| it.command.as_ref().filter(|_| is_undone))
+            {
                 text += &format!("    {command}\n");
             }
         }
@@ -151,6 +168,28 @@ pub fn is_change(entry: &Entry) -> bool {
     // Only the steps between the first entry and the closing entry of a procedure change records.
     let is_frame = matches!(Step::of(entry), Some(Step::Begin | Step::Check | Step::End));
     changes_records && entry.outcome() == Outcome::Success && !is_frame
+}
+
+/// Whether the operators should check a change before a restore replays it: it may be the mistake that
+/// has caused the restore, or an attacker's way back in.
+pub fn needs_review(entry: &Entry) -> bool {
+    use AuditAction as A;
+    let destroys = matches!(
+        AuditAction::of(entry),
+        Some(
+            A::ScheduleKeyDeletion
+                | A::DestroyKey
+                | A::DeleteImportedKeyMaterial
+                | A::DeleteExpiredKeyMaterial
+                | A::DestroyStoredKey
+                | A::DeleteStoredKey
+        )
+    );
+    destroys
+        || matches!(
+            Class::of(&entry.action),
+            Class::ChangesRights | Class::ChangesCustody | Class::MovesKey | Class::Unknown
+        )
 }
 
 fn key_with_new_material(entry: &Entry) -> Option<String> {

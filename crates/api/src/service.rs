@@ -89,4 +89,6 @@ pub struct ExecutedRequest {
     pub domain: String,
     /// The position of the audit entry.
     pub revision: Revision,
+    /// Whether the response has waited in vain for the key journal to save the change.
+    pub is_unsaved: bool,
 }

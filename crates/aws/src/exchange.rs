@@ -130,6 +130,13 @@ impl Exchange {
     }
 }
 
+/// Says in a response that its change is in effect, but that the key journal has not saved it yet.
+pub fn put_unsaved(headers: &mut header::HeaderMap, is_unsaved: bool) {
+    if is_unsaved {
+        headers.insert("conclave-unsaved", HeaderValue::from_static("true"));
+    }
+}
+
 fn attempt_number(head: &Parts) -> Option<u32> {
     let mut parts = header_text(head, ATTEMPT)?.split(';');
     parts.find_map(|part| part.trim().strip_prefix("attempt="))?.parse().ok()

@@ -15,4 +15,4 @@ pub mod sigv4;
 pub mod sts;
 
 pub use error::AwsError;
-pub use exchange::{Exchange, REQUEST_BYTES_MAX};
+pub use exchange::{Exchange, REQUEST_BYTES_MAX, put_unsaved};

@@ -15,7 +15,7 @@ use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
 use crate::scratch::{ScratchFile, ScratchReader};
 use crate::storage::blocking;
-use crate::verify::{SnapshotContents, read_segment};
+use crate::verify::{DownloadedBackup, SnapshotContents, read_segment};
 
 /// An open node: in this process for a scheduled backup, or behind the gRPC API.
 pub trait BackupSource: Sync {
@@ -69,6 +69,23 @@ impl Repository {
         domain: DomainId,
     ) -> Result<CreatedBackup, S::Error> {
         self.create_with(source, domain, SharedSegments::Reread).await
+    }
+
+    /// Stores only a new snapshot, for a command that needs the present records. No backup results.
+    ///
+    /// # Errors
+    /// If the node or the store fails.
+    pub async fn fetch_snapshot<S: BackupSource>(
+        &self,
+        source: &S,
+        domain: DomainId,
+    ) -> Result<(SignedManifest, DownloadedBackup), S::Error> {
+        let (snapshot, manifest_file) = receive(source).await?;
+        let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
+        let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
+        self.write(&manifest.snapshot_object(), snapshot).await?;
+        let copy = self.download_snapshot(manifest).await?;
+        Ok((signed, copy))
     }
 
     /// Like [`Repository::create`], with a choice about the older audit log.

@@ -16,14 +16,18 @@ use crate::repository::Repository;
 
 /// The objects that may go after a new backup, and the backups that must stay.
 ///
-/// Only objects of the new backup's own history ever go. Those of other histories may have keys
-/// that no backup has, and are of no use without the backup that has their domain key.
+/// An object of another history stays unless the new history has taken it over, because it may have
+/// keys that no backup has. If it has only keys, it also needs the backup with its domain key.
 pub(crate) struct JournalRetention {
     domain: DomainId,
     history: LastRecovery,
     /// Every staying backup covers the objects of `history` up to this log index. `None` if a backup
-    /// of another history stays, which covers none of them.
+    /// of another history stays, and only the objects could give it the later keys.
     covered_index: Option<u64>,
+    /// What the new backup has of all histories. `None` without continuous backup.
+    taken_over: Option<JournalCoverage>,
+    /// The lowest log index among the staying backups of other histories.
+    earliest_other_index: u64,
     /// The ids of the backups that open uncovered objects of other histories.
     needed_backups: BTreeSet<String>,
 }
@@ -40,7 +44,7 @@ impl JournalRetention {
         // The objects after the new backup are of this history too, up to the next possible recovery.
         let first = new.history.log_index;
         own.extend([LogRange { first, last: first.saturating_add(INDEX_GAP - 1) }]);
-        let others = repository.read_journal(domain, &own).await?;
+        let others = repository.outline_journal(domain, &own).await?;
         let mut problems = others.problems.iter();
         if let Some(problem) = problems
             .find(|it| matches!(it.fault, JournalFault::Unreadable(_) | JournalFault::Newer))
@@ -51,7 +55,18 @@ impl JournalRetention {
             domain,
             history: new.history,
             covered_index: Some(new.manifest.log_index),
-            needed_backups: others.objects.into_iter().map(|object| object.backup).collect(),
+            taken_over: new
+                .manifest
+                .journal
+                .is_some_and(|it| it.continuous)
+                .then(|| new.coverage.clone()),
+            earliest_other_index: u64::MAX,
+            needed_backups: others
+                .objects
+                .into_iter()
+                .filter(|it| it.span.is_none())
+                .map(|object| object.backup)
+                .collect(),
         })
     }
 
@@ -64,7 +79,13 @@ impl JournalRetention {
         let Ok(backup) = staying.authenticate(self.domain) else { return };
         let recovery_ms = backup.recovery_ms.or_else(|| catalog.get(&backup.id)?.recovery_ms);
         let is_same_history = recovery_ms == Some(self.history.time_ms);
-        self.covered_index = self.covered_index.min(is_same_history.then_some(backup.log_index));
+        if is_same_history || self.taken_over.is_none() {
+            self.covered_index =
+                self.covered_index.min(is_same_history.then_some(backup.log_index));
+        } else {
+            // A rejected backup stays for ever, and must not keep every later change too.
+            self.earliest_other_index = self.earliest_other_index.min(backup.log_index);
+        }
     }
 
     /// The paths of the objects that no staying backup needs. Another cluster may use the same
@@ -77,8 +98,14 @@ impl JournalRetention {
         repository: &Repository,
     ) -> Result<BTreeSet<String>, BackupError> {
         let Some(last) = self.covered_index else { return Ok(BTreeSet::new()) };
-        let others = JournalCoverage::outside(LogRange { first: self.history.log_index, last });
-        let objects = repository.read_journal(self.domain, &others).await?.objects;
+        let first = if self.taken_over.is_some() { 0 } else { self.history.log_index };
+        let others = JournalCoverage::outside(LogRange { first, last });
+        let mut objects = repository.outline_journal(self.domain, &others).await?.objects;
+        objects.retain(|object| {
+            let index = object.name.log_index;
+            let is_taken_over = self.taken_over.as_ref().is_some_and(|it| it.covers(index));
+            self.history.precedes(index) || is_taken_over && index <= self.earliest_other_index
+        });
         Ok(objects.iter().map(|object| object.name.to_string()).collect())
     }
 }

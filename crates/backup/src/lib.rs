@@ -8,7 +8,7 @@
 //! backups/<id>.manifest            written last, after everything else was read back
 //! snapshots/<sha256>.snap
 //! audit/<number>-<chain hash>.seg  a segment of the audit log; backups share full segments
-//! keys/<log index>-<sha256>.keys   an object of the key journal: newer key versions
+//! keys/<log index>-<sha256>.keys   an object of the key journal: newer changes
 //! identity/<id>                    marks the repository of the key journal
 //! ```
 //!
@@ -24,7 +24,7 @@
 //! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
 //!   history, and the old group may go on writing backups of its own.
 //! - `create` and `retention`: add and remove backups.
-//! - `journal`: writes and reads the key versions that are newer than a backup.
+//! - `journal`: writes and reads the changes that are newer than a backup.
 //!   `journal_retention` decides which of them may go.
 
 mod catalog;
@@ -52,8 +52,9 @@ pub use download::AuditLoss;
 pub use error::{BackupError, Defect};
 pub use identity::identity_object;
 pub use journal::{
-    Damage, EncodedObject, JOURNAL_FORMAT, Journal, JournalCoverage, JournalFault, JournalObject,
-    JournalProblem, OBJECT_BYTES_MAX, ObjectName, Scrubbed, read_restores, write_restores,
+    CHANGES_FORMAT, Chain, ChangeSpan, Damage, EncodedObject, JOURNAL_FORMAT, Journal,
+    JournalCoverage, JournalFault, JournalObject, JournalProblem, OBJECT_BYTES_MAX, ObjectName,
+    Scrubbed, read_restores, write_restores,
 };
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
 pub use neighbours::directory_neighbour;

@@ -46,6 +46,10 @@ pub struct Manifest {
     pub snapshot_bytes: u64,
     /// What the key journal needs to extend the backup. `None` if the journal was off.
     pub journal: Option<JournalBase>,
+    /// The index of the last change that continuous backup would save. 0 below its feature level.
+    pub last_change_index: u64,
+    /// Whether the key journal has asked for the backup, between two scheduled ones.
+    pub heals: bool,
     /// The places where the log can begin if older files are lost, oldest first.
     pub(crate) audit_starts: Vec<AuditStart>,
     pub(crate) snapshot_sha256: Hash,
@@ -201,6 +205,8 @@ impl Manifest {
             audit_starts,
             snapshot_bytes: manifest.snapshot_bytes,
             journal: manifest.journal,
+            last_change_index: manifest.last_change_index,
+            heals: manifest.heals,
             snapshot_sha256: array(&manifest.snapshot_sha256)?,
             root,
         })

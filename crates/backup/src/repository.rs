@@ -173,6 +173,11 @@ impl Repository {
         opened.await
     }
 
+    /// The address under which the repository was opened.
+    pub fn location(&self) -> &Location {
+        &self.location
+    }
+
     /// The ids of all backups, oldest first.
     ///
     /// # Errors

@@ -52,7 +52,7 @@ struct RetentionPlan {
 impl Repository {
     /// Keeps `new` and the newest other valid backups, `keep` in total.
     ///
-    /// Damaged or planted backups do not count, so they cannot displace valid backups. Backups of
+    /// Damaged, planted and healing backups do not count, so they cannot displace valid backups. Backups of
     /// another cluster, and backups that `new` does not continue, stay and do not count either.
     /// An object of the key journal goes once every remaining backup of the domain covers it. A
     /// backup stays while it opens objects of another history that `new` does not cover.
@@ -158,7 +158,7 @@ impl Repository {
                 && (is_same_history || self.extends(new, old).await? == Some(true))
             {
                 if valid_ids.len() < keep.get() {
-                    if self.verify_hashes(old, &mut verified).await.is_ok() {
+                    if !old.heals && self.verify_hashes(old, &mut verified).await.is_ok() {
                         valid_ids.insert(id.clone());
                     }
                 } else if !is_same_history || self.extends(new, old).await? != Some(false) {

@@ -21,6 +21,7 @@ use crate::{
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";
 pub(crate) const ATTEMPT_AGE_MS: &str = "conclave-attempt-age-ms";
 pub(crate) const REVISION: &str = "conclave-revision";
+pub(crate) const UNSAVED: &str = "conclave-unsaved";
 /// The response header with the name of an error, such as `NotFoundException`.
 pub(crate) const ERROR: &str = "conclave-error";
 

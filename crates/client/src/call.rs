@@ -86,10 +86,12 @@ pub struct Client {
     is_balanced: bool,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
+    on_unsaved: Option<UnsavedObserver>,
     pub(crate) care: CertificateCare<Client>,
 }
 
 type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
+type UnsavedObserver = Arc<dyn Fn() + Send + Sync>;
 
 struct Nodes {
     list: Vec<Node>,
@@ -179,6 +181,7 @@ impl Client {
             is_balanced: false,
             only_open: false,
             on_failure: None,
+            on_unsaved: None,
             care: CertificateCare { absence: None, fallback: None },
         })
     }
@@ -324,6 +327,13 @@ impl Client {
         observer: impl Fn(&EndpointFailure) + Send + Sync + 'static,
     ) -> Self {
         Self { on_failure: Some(Arc::new(observer)), ..self.clone() }
+    }
+
+    /// Returns a client that calls `observer` before it returns the reply to an *unsaved* change. Such
+    /// a change is in effect, but a restore would still undo it. Nodes report this only under the
+    /// mode `require` of the key journal.
+    pub fn on_unsaved_change(&self, observer: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { on_unsaved: Some(Arc::new(observer)), ..self.clone() }
     }
 
     /// Returns a client with a different timeout.
@@ -487,6 +497,11 @@ impl Client {
                     failure.keep_verified(|_, _| None, "the node answers with an error");
                 }
                 observer(&failure);
+            }
+            if let (Some(observer), Ok(response)) = (&self.on_unsaved, &result)
+                && response.metadata().contains_key(crate::attempt::UNSAVED)
+            {
+                observer();
             }
             if let Some(decided) = retries.decide(&self.nodes.list[node].dialer.endpoint, result) {
                 self.record_response(node, retries);

@@ -165,6 +165,8 @@ unary! { audit_server::SERVICE_NAME:
 unary! { backup_server::SERVICE_NAME:
     /// Tells the domain that a backup was stored and verified.
     Write Record record_backup(RecordBackupRequest) -> RecordBackupResponse;
+    /// Adds saved key material, with the approvals of k operators.
+    Procedure ImportKeys import_saved_keys(ImportKeysRequest) -> ImportKeysResponse;
 }
 
 impl Client {
@@ -306,7 +308,11 @@ pub(crate) fn decode_reply<R: Message + Default>(
 
 /// A node resets an oversized request, and after a reset the outcome would count as unknown.
 fn check_size(service: &str, bytes: usize) -> Result<(), ClientError> {
-    let bytes_max = REQUEST_BYTES_MAX * if service == aws_server::SERVICE_NAME { 2 } else { 1 };
+    let bytes_max = match service {
+        aws_server::SERVICE_NAME => 2 * REQUEST_BYTES_MAX,
+        backup_server::SERVICE_NAME => 16 * REQUEST_BYTES_MAX,
+        _ => REQUEST_BYTES_MAX,
+    };
     if bytes > bytes_max { Err(ClientError::RequestTooLarge { bytes, bytes_max }) } else { Ok(()) }
 }
 

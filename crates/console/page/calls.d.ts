@@ -130,7 +130,8 @@ export interface Health {
   placement: { survive: string | null; home: string | null; goal_met: boolean; summary: string | null } | null;
   drill_targets: string[];
   backup_ms: number;
-  journal: { mode: string; waiting_keys: number; awaits_backup: boolean } | null;
+  restorable_until_ms: number;
+  journal: { mode: string; waiting_keys: number; waiting_changes: number; awaits_backup: boolean } | null;
   nodes: Member[];
   link_findings: { link: string; is_broken: boolean; detail: string }[];
   problems: Problem[];

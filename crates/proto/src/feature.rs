@@ -103,6 +103,8 @@ define_features! {
     TokenKinds: 21, "a token for several machines, a first operator or a successor";
     /// One approval covers several steps. An older node would forget which of them are used up.
     TrustPlans: 22, "a plan with trusts";
+    /// The key journal saves every change. An older leader would confirm objects that have only keys.
+    ContinuousBackup: 23, "continuous backup";
 }
 
 impl Feature {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use conclave_backup::Manifest;
 use conclave_kms::journal::{JournalMode, read_backlog, read_confirmed_object, read_settings};
-use conclave_proto::record::{JournalBase, JournalEntry, VerifiedBackup};
+use conclave_proto::Feature;
+use conclave_proto::record::{JournalBase, JournalEntry, SavedChain, VerifiedBackup};
 use conclave_proto::v1::JournalStatus;
 use conclave_seal::OperatorKeyRecord;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
@@ -19,9 +20,8 @@ pub(crate) const UNFIT_MATERIAL: &str = "some saved material does not fit the ke
 
 /// The records that decide which backups the journal can extend.
 ///
-/// Such a backup is of this history, opens with the present operator shares, and has the present
-/// domain key, and so all keys that encrypt a record. It is also from after the last start of the
-/// journal, because older key versions have no markers.
+/// Such a backup is of this history, opens with the present operator shares, and is from after the last
+/// start of the journal. Without continuous backup, it also needs the present domain key.
 #[derive(Debug)]
 pub(crate) struct JournalTerms {
     pub(crate) mode: JournalMode,
@@ -34,6 +34,7 @@ pub(crate) struct JournalTerms {
 #[derive(Debug, Default)]
 pub(crate) struct JournalProgress {
     wants_backup: AtomicBool,
+    lacks_repository: AtomicBool,
     damaged_index: AtomicU64,
     checked_start: AtomicU64,
     restore: Mutex<RestoreOutcome>,
@@ -70,9 +71,11 @@ impl JournalTerms {
         }
         let missing = |record| ReadError::Missing { record };
         let domain_keys = DomainKeyEpochs::read(view)?.ok_or(missing(public::DOMAIN_KEYS.id))?;
+        let continuous = Feature::ContinuousBackup.is_in(view.feature_level());
+        let domain_key = if continuous { 0 } else { domain_keys.current };
         Ok(Some(Self {
             mode: settings.mode,
-            base: JournalBase { domain_key: domain_keys.current, starts: settings.starts },
+            base: JournalBase { domain_key, starts: settings.starts, continuous },
             operator: OperatorKeyRecord::RECORD
                 .read(view)?
                 .ok_or(missing(public::OPERATOR_KEY.id))?,
@@ -84,6 +87,12 @@ impl JournalTerms {
     pub(crate) fn accepts(&self, backup: &Manifest) -> bool {
         backup.journal == Some(self.base)
             && backup.operator_generation == self.operator.generation.0
+    }
+
+    /// The confirmed chain, unless it is of an earlier history or start of the journal.
+    pub(crate) fn read_chain(&self, view: &impl View) -> Result<Option<SavedChain>, ReadError> {
+        let chain = read_confirmed_object(view)?.and_then(|object| object.chain);
+        Ok(chain.filter(|it| it.starts == self.base.starts && self.history.precedes(it.log_index)))
     }
 
     /// Whether a node has verified and recorded a backup that the journal can extend.
@@ -115,9 +124,22 @@ impl JournalProgress {
         self.wants_backup.store(wants_backup, Ordering::Relaxed);
     }
 
-    /// Whether a backup at `log_index` is from before the last damage that this node has found.
+    /// Whether this node's last check has found another repository in its location, or none.
+    pub(crate) fn lacks_repository(&self) -> bool {
+        self.lacks_repository.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_lacks_repository(&self, lacks_repository: bool) {
+        self.lacks_repository.store(lacks_repository, Ordering::Relaxed);
+    }
+
+    /// Whether a backup at `log_index` is from before the last damage or gap that this node has found.
     pub(crate) fn precedes_damage(&self, log_index: u64) -> bool {
-        log_index <= self.damaged_index.load(Ordering::Relaxed)
+        log_index <= self.damaged_index()
+    }
+
+    pub(crate) fn damaged_index(&self) -> u64 {
+        self.damaged_index.load(Ordering::Relaxed)
     }
 
     /// Asks the backup job for a backup after `log_index`.
@@ -159,6 +181,8 @@ pub(crate) fn read_journal_status(view: &impl View) -> Result<JournalStatus, Rea
             Some(terms) => !terms.is_recorded(view)?,
             None => false,
         },
+        continuous: Feature::ContinuousBackup.is_in(view.feature_level()),
+        waiting_changes: 0,
     })
 }
 

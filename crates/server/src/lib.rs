@@ -71,6 +71,7 @@ mod settings_watch;
 mod standby;
 mod status;
 mod tasks;
+mod unsaved_changes;
 mod unseal;
 
 use std::net::SocketAddr;

@@ -24,7 +24,7 @@ use conclave_proto::Feature;
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
+use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH, MAX_WRITES_PER_TXN};
 use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
 use crate::txn::guard::{BatchGuards, Guard};
 use crate::txn::write::{CheckedWrite, RecordUse, Write, WriteOp};
@@ -242,6 +242,12 @@ fn parse_member_change(change: proto::MemberChange) -> Result<StateUpdate, Parse
     check_writes(&writes)?;
     let writes = writes.into_iter().map(|write| CheckedWrite::new(write, &[])).collect();
     Ok(StateUpdate { writes, uses: Vec::new(), audit: CheckedEntry::parse(change.audit)? })
+}
+
+/// The writes of a saved change. `None` unless a txn could have had them.
+pub(crate) fn parse_saved_writes(writes: Vec<proto::Write>) -> Option<Vec<Write>> {
+    let writes = parse_writes(writes).ok()?;
+    (writes.len() <= MAX_WRITES_PER_TXN && check_writes(&writes).is_ok()).then_some(writes)
 }
 
 /// Continues after a malformed write, because a later write may cause a fatal error.

@@ -6,7 +6,7 @@ use conclave_audit::HeadStep;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store as proto;
 
-use crate::{LogIndex, RecordId};
+use crate::{LogIndex, RecordId, SavedChange};
 
 /// The work that remains for the replica after a command: store the blobs, append the chain entries
 /// to the audit log's segment files, and send the outcomes to the proposing nodes.
@@ -17,6 +17,8 @@ pub struct ApplyEffects {
     /// Blobs to store or delete (`None`), in order. If a record appears twice, the later write
     /// wins.
     pub writes: Vec<(RecordId, Option<Arc<[u8]>>)>,
+    /// The writing txns, in a domain that has ever used continuous backup.
+    pub changes: Vec<SavedChange>,
     /// New entries of the audit chain.
     pub chain_entries: Vec<AppendedEntry>,
     /// Whether a chain entry started a new segment.

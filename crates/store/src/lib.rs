@@ -26,6 +26,7 @@
 //! invalid input, and [`snapshot`] with [`restore`].
 
 mod audit_start;
+mod change;
 pub mod command;
 pub mod digest;
 mod effects;
@@ -35,6 +36,7 @@ pub mod limits;
 pub mod memory;
 pub mod newest_key_version;
 pub mod public;
+mod replay;
 pub mod restore;
 mod segment;
 pub mod snapshot;
@@ -44,6 +46,7 @@ mod txn;
 pub mod view;
 
 pub use audit_start::AuditStart;
+pub use change::{ReplayError, SavedChange, Saving};
 pub use command::{CheckedCommand, FEATURE_LEVEL, Fatal};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
 pub use effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};

@@ -12,8 +12,8 @@ use conclave_proto::store as proto;
 
 use crate::{
     ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FEATURE_LEVEL, Fatal, GuardDigest, Kind,
-    LastUse, LogIndex, Outcome, ReadError, RecordId, Rejection, State, TxnBody, TxnId, View, Write,
-    member_change,
+    LastUse, LogIndex, Outcome, ReadError, RecordId, Rejection, ReplayError, SavedChange, State,
+    TxnBody, TxnId, View, Write, member_change,
 };
 
 /// A [`State`] together with its blobs and audit chain.
@@ -22,6 +22,7 @@ pub struct MemoryStore {
     state: State,
     blobs: BTreeMap<RecordId, Arc<[u8]>>,
     chain_entries: Vec<ChainEntry>,
+    changes: Vec<SavedChange>,
     session: u64,
     sequence: u64,
 }
@@ -33,6 +34,7 @@ impl MemoryStore {
             state: State::new(domain_id),
             blobs: BTreeMap::new(),
             chain_entries: Vec::new(),
+            changes: Vec::new(),
             session: 0,
             sequence: 0,
         };
@@ -49,7 +51,7 @@ impl MemoryStore {
         blobs: BTreeMap<RecordId, Arc<[u8]>>,
         chain_entries: Vec<ChainEntry>,
     ) -> Self {
-        Self { state, blobs, chain_entries, session: 0, sequence: 0 }
+        Self { state, blobs, chain_entries, changes: Vec::new(), session: 0, sequence: 0 }
     }
 
     /// Applies a batch with a single txn and the timestamp `stamp_ms`.
@@ -78,6 +80,24 @@ impl MemoryStore {
     /// Applies any command at the next log index.
     pub fn apply(&mut self, command: &proto::Command) -> Result<ApplyEffects, Fatal> {
         let applied = self.state.apply(self.state.applied().0 + 1, command)?;
+        self.store(&applied);
+        self.changes.extend(applied.changes.iter().cloned());
+        Ok(applied)
+    }
+
+    /// See [`State::replay`].
+    pub fn replay(&mut self, change: &SavedChange) -> Result<(), ReplayError> {
+        let applied = self.state.replay(change)?;
+        self.store(&applied);
+        Ok(())
+    }
+
+    /// The changes of the commands since the last call.
+    pub fn take_changes(&mut self) -> Vec<SavedChange> {
+        std::mem::take(&mut self.changes)
+    }
+
+    fn store(&mut self, applied: &ApplyEffects) {
         for (id, blob) in &applied.writes {
             match blob {
                 Some(blob) => self.blobs.insert(*id, blob.clone()),
@@ -86,7 +106,6 @@ impl MemoryStore {
         }
         self.chain_entries
             .extend(applied.chain_entries.iter().map(|appended| appended.entry.clone()));
-        Ok(applied)
     }
 
     /// The state without its blobs.

@@ -176,6 +176,7 @@ impl Restorer {
             return Err(RestoreError::OtherDomain);
         }
         require(header.feature_level >= 1, "feature_level")?;
+        require(header.last_change_index <= header.applied_index, "last_change_index")?;
         require(header.state_digest.len() == 32, "state_digest")?;
         require(header.sessions <= MAX_SESSIONS as u64, "session count")?;
         let key_capacity = self.state.idempotency_keys.capacity() as u64;
@@ -196,6 +197,7 @@ impl Restorer {
         require((header.segment_bytes == 0) == empty, "segment_bytes")?;
 
         self.state.applied = LogIndex(header.applied_index);
+        self.state.last_change = LogIndex(header.last_change_index);
         self.state.feature_level = header.feature_level;
         self.state.time = TimeMs(header.time_ms);
         self.state.head =

@@ -71,6 +71,7 @@ impl State {
             format: FORMAT,
             domain_id: self.domain_id.to_vec(),
             applied_index: self.applied.0,
+            last_change_index: self.last_change.0,
             feature_level: self.feature_level,
             time_ms: self.time.0,
             audit_size: self.head.size,

@@ -45,7 +45,7 @@ use crate::txn::guard::{BatchGuards, Guard};
 use crate::txn::write::{CheckedPut, RecordUse};
 use crate::{
     BlobDigest, ChildSet, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId,
-    Rejection, Revision, SegmentPosition, TimeMs, TxnId, feature_level,
+    Rejection, Revision, SavedChange, SegmentPosition, TimeMs, TxnId, feature_level,
 };
 
 /// The replicated state, without the blobs.
@@ -53,6 +53,7 @@ use crate::{
 pub struct State {
     pub(crate) domain_id: [u8; 16],
     pub(crate) applied: LogIndex,
+    pub(crate) last_change: LogIndex,
     pub(crate) feature_level: u32,
     pub(crate) time: TimeMs,
     pub(crate) head: Head,
@@ -74,6 +75,7 @@ impl State {
         State {
             domain_id,
             applied: LogIndex(0),
+            last_change: LogIndex(0),
             feature_level: 1,
             time: TimeMs(0),
             head: Head::genesis(&domain_id),
@@ -262,7 +264,7 @@ impl State {
         }
     }
 
-    fn apply_update(
+    pub(crate) fn apply_update(
         &mut self,
         revision: Revision,
         id: TxnId,
@@ -272,6 +274,8 @@ impl State {
         // The domain record holds the account number of all ARNs. The record is write-once, because
         // changing the account would lock out every principal. Only a compromised member tries.
         let is_write_once = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
+        let checksum_before = self.checksum();
+        let first_write = effects.writes.len();
         for write in update.writes {
             let record = write.record;
             if is_write_once(&record) && self.records.get(&record).is_some() {
@@ -293,6 +297,18 @@ impl State {
                 }
             };
             effects.writes.push((record, blob));
+        }
+        let writes = self.note_writes(&effects.writes[first_write..]);
+        if !writes.is_empty() {
+            effects.changes.push(SavedChange {
+                revision,
+                time: self.time,
+                writes,
+                audit: update.audit.entry.clone(),
+                checksum_before,
+                checksum: self.checksum(),
+                txn: id,
+            });
         }
         let (time, audit_index) = (self.time, self.head.size);
         for RecordUse { record, operation } in update.uses {

@@ -29,14 +29,14 @@ OLD_GROUP_SECS_MAX = 90
 
 
 def promote(context: Context) -> None:
-    """The home region is only cut off, and the journal has its last keys. So no ciphertext may be lost."""
+    """The home region is only cut off, and the journal has its last changes. So none of them may be lost."""
     eu = context.eu
     witness = context.rights.give("role")
     border = _leave_standby_behind(context)
     from_clients = Cut(eu.hosts_of(HOME_NODES), [CLIENTS])
     from_link = Cut(eu.hosts_of(HOME_NODES), list(context.us.hosts.values()))
-    journal = _promote_standby(context, f"--keys-from {BACKUPS}")["journal"]
-    _repair(context, _list_lost_changes(context), journal)
+    _promote_standby(context, has_journal=True)
+    _repair(context, _list_lost_changes(context), is_replayed=True)
     context.rights.revoke(witness)
 
     # An application would reach the old group now, which is the case that the guide cannot prevent.
@@ -50,23 +50,23 @@ def promote(context: Context) -> None:
 
 
 def promote_with_loss(context: Context) -> None:
-    """The home region is gone, and the operator does without the journal. Only the listed material may be lost."""
+    """The home region is gone, and the journal is out of reach. Only the listed material may be lost."""
     border = _leave_standby_behind(context)
     context.eu.kill(*HOME_NODES)
     border.end()
-    _promote_standby(context, "")
+    _promote_standby(context, has_journal=False)
     changes = _list_lost_changes(context)
     for loss in read_losses(changes, time.time()):
         # The replica brings these versions back.
         if loss.key != context.deployment.keys["orders"]:
             context.history.add(loss)
-    _repair(context, changes, journal=None)
+    _repair(context, changes, is_replayed=False)
     _add_nodes(context, HOME_NODES)
     _return_to_normal(context)
 
 
 def restore(context: Context) -> None:
-    """All machines are gone. The journal has their last keys, so no ciphertext may be lost."""
+    """All machines are gone. The journal has their last changes, so none of them may be lost."""
     eu = context.eu
     rights = _prepare(context)
     _make_changes(context, rights)
@@ -79,7 +79,7 @@ def restore(context: Context) -> None:
     report = eu.call_on_machine(eu.install(first), line)
     _finish_recovery(context, first)
     _add_nodes(context, others)
-    _repair(context, report["undone"]["changes"], report["journal"])
+    _repair(context, report["undone"]["changes"], is_replayed=True)
     _return_to_normal(context)
 
 
@@ -125,16 +125,18 @@ def _leave_standby_behind(context: Context) -> Cut:
     return border
 
 
-def _promote_standby(context: Context, flags: str) -> Json:
+def _promote_standby(context: Context, has_journal: bool) -> None:
     eu = context.eu
     standby = eu.nodes[STANDBY]
     standby.stop()
-    line = f"standby promote --hold-clients --switched-off {','.join(HOME_NODES)} {flags} {eu.shares} --timeout 60"
-    report = eu.call_on_machine(standby, line)
+    line = f"standby promote --hold-clients --switched-off {','.join(HOME_NODES)} {eu.shares} --timeout 60"
+    repository = eu.folder / BACKUPS
+    moved = repository.rename(repository if has_journal else eu.folder / "unmounted")
+    eu.call_on_machine(standby, line)
+    moved.rename(repository)
     _finish_recovery(context, STANDBY)
     for name in HOME_NODES:
         eu.operator.call(f"certificate revoke --file {eu.nodes[name].folder.name}/{name}.pem")
-    return report
 
 
 def _finish_recovery(context: Context, name: str) -> None:
@@ -161,22 +163,21 @@ def _list_lost_changes(context: Context) -> list[Json]:
     return changes
 
 
-def _repair(context: Context, changes: Sequence[Json], journal: Json) -> None:
-    """Repeats the listed revocations, enables the journal's new keys, and lets the clients in."""
+def _repair(context: Context, changes: Sequence[Json], is_replayed: bool) -> None:
+    """Repeats the listed revocations, and lets the clients in."""
     eu = context.eu
     operator = eu.operator
     operator.call(f"access request key-administrator --for 1h --reason repair {eu.shares}")
     repeated = context.rights.repeat_revocations(changes)
-    for key in journal["keys"] if journal else []:
-        if key["new"] and key["disabled"]:
-            operator.call(f"key enable {key['key_id']}")
     operator.call("access end key-administrator")
     context.note(f"{repeated} revocations among {len(changes)} lost changes are repeated", Phase.CHANGES_REPEATED)
     operator.call("recover admit-clients")
 
     context.rights.probe_all()
     judge_history(context.history.events())
-    if not repeated:
+    if repeated and is_replayed:
+        raise HarnessError(f"{repeated} saved revocations are listed as undone")
+    if not repeated and not is_replayed:
         raise HarnessError("the disaster has undone no revocation, so it proves nothing")
     context.create_pinned_key()
     # No client needs an operator, although some have lost their session or their newest certificate.

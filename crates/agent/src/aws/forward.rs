@@ -1,5 +1,6 @@
 //! Forwards a request of a local client to its domain.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -51,6 +52,9 @@ impl HttpHandler for Forwarder {
         // The SDK's id is kept, so a retry by the SDK takes effect only once, like a retry by the
         // agent.
         let request_id = exchange.request_id.parse().expect("a UUID is a request id");
+        let is_unsaved = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_unsaved);
+        let client = client.on_unsaved_change(move || flag.store(true, Ordering::Relaxed));
         let (result, revision) = match client.call_aws(request_id, request).await {
             Ok(reply) => (Ok(reply.value.body), reply.revision),
             Err(ClientError::Refused(refusal)) if refusal.code != Code::Unimplemented => {
@@ -58,7 +62,9 @@ impl HttpHandler for Forwarder {
             }
             Err(error) => (Err(server_error(&error)), None),
         };
-        exchange.respond(result, revision.map(|revision| revision.to_string()))
+        let mut response = exchange.respond(result, revision.map(|revision| revision.to_string()));
+        conclave_aws::put_unsaved(response.headers_mut(), is_unsaved.load(Ordering::Relaxed));
+        response
     }
 }
 

@@ -60,6 +60,8 @@ pub struct Report {
     pub acknowledged_writes: Option<u64>,
     pub lost_writes: Option<u64>,
     pub backup_age_ms: Option<u64>,
+    /// The time up to which a restore has returned every change.
+    pub restorable_until: Option<String>,
     /// The last completed drill of the same kind.
     pub previous: Option<Summary>,
     pub checks: Vec<Check>,
@@ -185,6 +187,11 @@ impl Report {
         let target = format_ms(Some(self.rto_target_ms));
         let mut rpo = format_rpo(self.lost_writes, self.backup_age_ms);
         rpo.extend(self.acknowledged_writes.map(|writes| format!(" of {writes} acknowledged")));
+        rpo.extend(
+            self.restorable_until
+                .as_ref()
+                .map(|time| format!(" since the backup; restorable until {time}")),
+        );
         let scope = self.scope.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
         let route = self.balancer.as_ref().map(|url| format!(", through the load balancer {url}"));
         let route = route.unwrap_or_default();

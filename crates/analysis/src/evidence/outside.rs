@@ -95,6 +95,9 @@ fn describe(entry: &Entry) -> Option<String> {
         (A::CreateBackup, Some(Step::Verified)) => {
             format!("encrypted backup in {}", text("location"))
         }
+        (A::SaveKeys, _) if parameter(entry, "LogIndex").is_some() => {
+            "changes saved in the encrypted key journal".to_owned()
+        }
         (A::SaveKeys, _) => "new versions saved in the encrypted key journal".to_owned(),
         (A::RestoreKey, _) if parameter(entry, VERSIONS_RESTORED) != Some("0") => {
             "restored from the encrypted key journal".to_owned()

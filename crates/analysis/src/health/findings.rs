@@ -101,7 +101,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         ),
         FindingKind::JournalFailing => failure(
             JOURNAL,
-            "cannot save new key versions",
+            "cannot save changes and new key versions",
             "read the reason in the node's log, and repair the repository in `[backup]`. Under the mode `require`, `conclave backup journal set follow` releases the waiting keys",
         ),
         FindingKind::JournalRepositoryDiffers => warning(
@@ -117,7 +117,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::JournalObjectsKept => warning(
             JOURNAL,
             "keeps journal objects of another history",
-            "move them out of the repository once the domain has all their keys, or you need none of the others. They may have the only copy of a key",
+            "they may have the only copy of a key. Add their keys with `conclave backup import-keys`, or move them out of the repository if you need none",
         ),
         FindingKind::TlsFilesRefused => failure(
             "certificates",

@@ -1,4 +1,4 @@
-//! The state of the *key journal*, which copies each new key version into the backup repository.
+//! The state of the *key journal*, which copies each change into the backup repository.
 
 use conclave_kms::journal::JournalMode;
 use conclave_proto::v1::{JournalStatus, StatusResponse};
@@ -22,9 +22,12 @@ pub fn is_on(journal: &JournalStatus) -> bool {
     journal.mode != JournalMode::Off.name()
 }
 
-/// Whether the repository has every key version that the answering node knows.
+/// Whether the repository has every key version and change that the answering node knows.
 pub fn is_all_saved(journal: &JournalStatus) -> bool {
-    is_on(journal) && journal.waiting_keys == 0 && !journal.awaits_backup
+    is_on(journal)
+        && journal.waiting_keys == 0
+        && journal.waiting_changes == 0
+        && !journal.awaits_backup
 }
 
 /// The journal for scripts and the console.
@@ -34,6 +37,8 @@ pub fn to_json(journal: &JournalStatus) -> Value {
         "mode": journal.mode,
         "all_saved": is_all_saved(journal),
         "waiting_keys": journal.waiting_keys,
+        "continuous": journal.continuous,
+        "waiting_changes": journal.waiting_changes,
         "blocked_keys": journal.blocked_keys,
         "waiting_since": time(journal.oldest_waiting_ms),
         "last_saved": time(journal.last_saved_ms),
@@ -51,16 +56,20 @@ pub fn find_problems(status: &StatusResponse, now_ms: u64) -> Vec<Problem> {
 
 /// Judges by the records, and so also notices a leader that hangs without a finding.
 pub(super) fn check_backlog(status: &StatusResponse, now_ms: u64) -> Option<Problem> {
-    let journal = of(status).filter(|journal| is_on(journal) && journal.waiting_keys > 0)?;
-    let JournalStatus { waiting_keys, blocked_keys, oldest_waiting_ms, .. } = *journal;
+    let journal = of(status).filter(|journal| {
+        is_on(journal) && journal.waiting_keys.max(journal.waiting_changes) > 0
+    })?;
+    let JournalStatus { waiting_keys, waiting_changes, blocked_keys, oldest_waiting_ms, .. } =
+        *journal;
     let age_ms = now_ms.saturating_sub(oldest_waiting_ms);
     if age_ms <= WAITING_MS_MAX {
         return None;
     }
-    let message = format!(
-        "keys with a version that the journal lacks: {waiting_keys}; the oldest has waited for {} s",
-        age_ms / 1000
-    );
+    let lacks = match waiting_keys {
+        0 => format!("changes that the journal lacks: {waiting_changes}"),
+        _ => format!("keys with a version that the journal lacks: {waiting_keys}"),
+    };
+    let message = format!("{lacks}; the oldest has waited for {} s", age_ms / 1000);
     let next = "repair the repository in `[backup]`; the leader's log has the reason";
     Some(match blocked_keys {
         0 => Problem::warning(Code::JournalBehind, "", message, next),

@@ -53,6 +53,14 @@ fn describe_ways(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
     }
 }
 
+/// The time up to which a restore would return every change. `None` from a node that is too old to tell.
+pub fn describe_restorable(readiness: &RestartReadiness) -> Option<String> {
+    Some(match readiness.restorable_until_ms? {
+        0 => "no restore is known to work".to_owned(),
+        until_ms => utc(until_ms),
+    })
+}
+
 /// The readiness for scripts.
 pub fn to_json(readiness: &RestartReadiness) -> Value {
     let time = |ms: u64| (ms != 0).then(|| utc(ms));
@@ -72,6 +80,7 @@ pub fn to_json(readiness: &RestartReadiness) -> Value {
         "node_shares": node_shares.collect::<Vec<_>>(),
         "backup": word(readiness.backup().as_str_name(), "BACKUP_STATE_"),
         "last_backup": time(readiness.backup_ms),
+        "restorable_until": readiness.restorable_until_ms.and_then(time),
         "backup_lacks_key_version": readiness.backup_lacks_key_version,
         "journal": readiness.journal.as_ref().map(journal::to_json),
     })

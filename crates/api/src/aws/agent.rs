@@ -21,10 +21,11 @@ impl<S: KeyService> Aws for AgentApi<S> {
     async fn call(&self, request: Request<AwsRequest>) -> Result<Response<AwsResponse>, Status> {
         let meta = CallMeta::parse(request.metadata())?.with_sdk(request.get_ref());
         let caller = caller_of(&client_of(&request)?, &meta);
-        let ResponseBody { body, revision } =
+        let ResponseBody { body, revision, is_unsaved } =
             execute_aws_request(&*self.0, &caller, &meta, request.into_inner()).await?;
         let mut response = Response::new(AwsResponse { body });
         put_revision_text(response.metadata_mut(), revision);
+        conclave_aws::put_unsaved(response.metadata_mut().as_mut(), is_unsaved);
         Ok(response)
     }
 

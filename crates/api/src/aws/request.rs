@@ -25,6 +25,7 @@ use crate::service::KeyService;
 pub(super) struct ResponseBody {
     pub(super) body: Vec<u8>,
     pub(super) revision: String,
+    pub(super) is_unsaved: bool,
 }
 
 /// The route for callers with a client certificate.
@@ -93,7 +94,11 @@ pub(super) async fn execute_aws_request(
             sts::caller_identity_body(&into_message(executed.response)?, meta.request_id.as_str())
         }
     };
-    Ok(ResponseBody { body, revision: revision_text(&executed.domain, executed.revision) })
+    Ok(ResponseBody {
+        body,
+        revision: revision_text(&executed.domain, executed.revision),
+        is_unsaved: executed.is_unsaved,
+    })
 }
 
 fn parse_sts_request(request: &AwsRequest) -> Result<Request, RequestError> {
@@ -136,14 +141,17 @@ pub(super) fn respond(
     exchange: &Exchange,
     executed: Result<ResponseBody, RequestError>,
 ) -> HttpResponse {
+    let is_unsaved = executed.as_ref().is_ok_and(|it| it.is_unsaved);
     let (result, revision) = match executed {
-        Ok(ResponseBody { body, revision }) => (Ok(body), Some(revision)),
+        Ok(ResponseBody { body, revision, .. }) => (Ok(body), Some(revision)),
         Err(mut error) => {
             let revision = error.revision.take();
             (Err(error.into()), revision)
         }
     };
-    exchange.respond(result, revision).map(Body::new)
+    let mut response = exchange.respond(result, revision).map(Body::new);
+    conclave_aws::put_unsaved(response.headers_mut(), is_unsaved);
+    response
 }
 
 impl From<RequestError> for AwsError {

@@ -19,7 +19,7 @@ use tonic::server::{Grpc, NamedService};
 use tower::{Service, service_fn};
 
 use super::batch::serve_batch;
-use super::metadata::{put_revision, timely};
+use super::metadata::{put_outcome, timely};
 use super::plain_call::{Call, respond};
 use super::session::client_caller;
 use crate::caller::{CallMeta, caller_of};
@@ -121,6 +121,6 @@ async fn handle_request(
     let request = decode(request.into_inner())?;
     let executed = service.execute(&caller, meta.age, request).await?;
     let mut response = tonic::Response::new(encode(executed.response)?.into());
-    put_revision(response.metadata_mut(), &executed.domain, executed.revision);
+    put_outcome(response.metadata_mut(), &executed.domain, executed.revision, executed.is_unsaved);
     Ok(response)
 }

@@ -106,6 +106,12 @@ pub fn put_revision(metadata: &mut MetadataMap, domain: &str, revision: Revision
     put_revision_text(metadata, revision_text(domain, revision));
 }
 
+/// Adds the revision of a response, and says if the key journal has yet to save its change.
+pub fn put_outcome(metadata: &mut MetadataMap, domain: &str, revision: Revision, is_unsaved: bool) {
+    put_revision(metadata, domain, revision);
+    conclave_aws::put_unsaved(metadata.as_mut(), is_unsaved);
+}
+
 /// Like [`put_revision`], for the result of [`revision_text`].
 pub fn put_revision_text(metadata: &mut MetadataMap, revision: String) {
     if let Ok(mut value) = HeaderValue::try_from(revision) {

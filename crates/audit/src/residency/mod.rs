@@ -269,7 +269,9 @@ impl DomainHistory {
         self.keys.recovered_from = Some(source);
         // The node has had the root key since `recover begin`.
         let time_ms = number(entry, "madeMs").unwrap_or(at.time_ms).min(at.time_ms);
-        self.holdings.recover(&entry.node, &entry.region, source.index, Moment { time_ms, ..at });
+        // The entries of replayed changes are by the old group.
+        let first_own = source.index.saturating_add(number(entry, "replayedChanges").unwrap_or(0));
+        self.holdings.recover(&entry.node, &entry.region, first_own, Moment { time_ms, ..at });
         if let Some(list) = self.allowed.last() {
             self.allow(&list.regions | &items(entry, "addRegion"), at);
         }

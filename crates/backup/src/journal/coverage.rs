@@ -56,7 +56,16 @@ impl From<Vec<LogRange>> for JournalCoverage {
 
 impl Extend<LogRange> for JournalCoverage {
     fn extend<T: IntoIterator<Item = LogRange>>(&mut self, ranges: T) {
-        self.0.extend(ranges);
+        for range in ranges {
+            match self
+                .0
+                .iter_mut()
+                .find(|it| (it.first..=it.last.saturating_add(1)).contains(&range.first))
+            {
+                Some(continued) => continued.last = continued.last.max(range.last),
+                None => self.0.push(range),
+            }
+        }
         self.0.drain(..self.0.len().saturating_sub(RANGES_MAX));
     }
 }
@@ -66,7 +75,7 @@ pub fn read_restores(records: &impl View) -> Result<JournalRestores, ReadError> 
     Ok(public::JOURNAL_RESTORES.read(records)?.unwrap_or_default())
 }
 
-/// Only the sole member of a recovered domain writes the record, before it serves.
+/// Written by the sole member of a recovered domain before it serves, and by an import of keys.
 pub fn write_restores(restores: JournalRestores) -> Write {
     let record = Backups { restores: Some(restores), ..Backups::default() };
     Write::put(public::JOURNAL_RESTORES.id, record.encode_to_vec())

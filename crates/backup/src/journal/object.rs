@@ -1,19 +1,22 @@
 //! The name and the format of an object of the key journal.
 
 use std::fmt;
+use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_audit::Hash;
-use conclave_pki::domain::{DomainId, ProofError};
+use conclave_pki::domain::{DomainId, ProofError, UnverifiedProof};
 use conclave_proto::record::{JournalContent, JournalEntry, SignedJournalObject};
-use conclave_store::FEATURE_LEVEL;
+use conclave_store::{FEATURE_LEVEL, SavedChange};
 use prost::Message;
 
 use super::problem::JournalFault;
 use crate::repository::parse_id;
 
-/// The version of an object's format.
+/// The format of an object with keys.
 pub const JOURNAL_FORMAT: u32 = 1;
+/// The format of an object with changes.
+pub const CHANGES_FORMAT: u32 = 2;
 /// The length of an object's file.
 pub const OBJECT_BYTES_MAX: u64 = 16 << 20;
 /// The subfolder of the repository. The retention of older versions lists only other subfolders.
@@ -63,6 +66,48 @@ pub struct JournalObject {
     pub previous: Option<ObjectName>,
     /// The encrypted records of each saved key.
     pub keys: Vec<JournalEntry>,
+    /// What continuous backup saves instead of `keys`.
+    pub span: Option<ChangeSpan>,
+    /// The ids of the identity keys from the trusted one to the one that has signed.
+    pub signers: Vec<DomainId>,
+}
+
+/// All changes after one log index, up to the index of their object.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ChangeSpan {
+    /// The last log index before the span.
+    pub after_index: u64,
+    /// Oldest first. Each continues the checksum of its predecessor.
+    pub changes: Vec<Arc<SavedChange>>,
+    /// The record with the root keys, encrypted to the operators.
+    pub operator_key: Vec<u8>,
+    /// The record with the domain keys, wrapped under those root keys.
+    pub wrapped_domain_keys: Vec<u8>,
+}
+
+impl ChangeSpan {
+    /// The checksum of the records after the entry `log_index` of the span.
+    pub fn checksum_at(&self, log_index: u64) -> Option<u64> {
+        match self.changes.get(self.changes.partition_point(|it| it.log_index() <= log_index)) {
+            Some(next) => Some(next.checksum_before),
+            None => self.changes.last().map(|last| last.checksum),
+        }
+    }
+
+    fn take_from(content: &mut JournalContent) -> Option<Self> {
+        let parsed = content.changes.drain(..).map(|it| SavedChange::parse(it).map(Arc::new));
+        let changes: Vec<_> = parsed.collect::<Option<_>>()?;
+        let is_ordered = content.after_index < changes.first()?.log_index()
+            && changes.last()?.log_index() <= content.log_index
+            && changes
+                .is_sorted_by(|a, b| a.revision < b.revision && a.checksum == b.checksum_before);
+        is_ordered.then(|| Self {
+            after_index: content.after_index,
+            changes,
+            operator_key: std::mem::take(&mut content.operator_key),
+            wrapped_domain_keys: std::mem::take(&mut content.wrapped_domain_keys),
+        })
+    }
 }
 
 impl ObjectName {
@@ -117,11 +162,22 @@ impl JournalObject {
             }
             Err(_) => return Err(JournalFault::Altered("the signature is invalid")),
         }
-        Self::from_content(name, JournalContent::decode(&*signed.content).map_err(|_| MALFORMED)?)
+        let mut signers =
+            UnverifiedProof::parse(&signed.proof).map_err(|_| MALFORMED)?.claimed_ids();
+        // Nobody has checked the keys before the trusted one.
+        signers.drain(..signers.iter().rposition(|id| *id == domain).ok_or(MALFORMED)?);
+        let content = JournalContent::decode(&*signed.content).map_err(|_| MALFORMED)?;
+        Self::from_content(name, content, signers)
     }
 
-    fn from_content(name: ObjectName, content: JournalContent) -> Result<Self, JournalFault> {
-        if content.format != JOURNAL_FORMAT || content.feature_level > FEATURE_LEVEL {
+    fn from_content(
+        name: ObjectName,
+        mut content: JournalContent,
+        signers: Vec<DomainId>,
+    ) -> Result<Self, JournalFault> {
+        if !matches!(content.format, JOURNAL_FORMAT | CHANGES_FORMAT)
+            || content.feature_level > FEATURE_LEVEL
+        {
             return Err(JournalFault::Newer);
         }
         if content.log_index != name.log_index {
@@ -134,6 +190,10 @@ impl JournalObject {
             "" => None,
             path => Some(ObjectName::parse(path).ok_or(MALFORMED)?),
         };
+        let span = match content.format {
+            CHANGES_FORMAT => Some(ChangeSpan::take_from(&mut content).ok_or(MALFORMED)?),
+            _ => None,
+        };
         Ok(Self {
             name,
             time_ms: content.time_ms,
@@ -145,6 +205,8 @@ impl JournalObject {
             backup: content.backup,
             previous,
             keys: content.keys,
+            span,
+            signers,
         })
     }
 }

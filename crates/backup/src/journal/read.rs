@@ -1,20 +1,24 @@
 //! Reads the objects of the key journal that a backup or a disk lacks.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use conclave_pki::domain::DomainId;
 use conclave_proto::record::LogRange;
 use futures::future::join_all;
 
 use super::coverage::JournalCoverage;
-use super::object::{EXTENSION, FOLDER, JournalObject, OBJECT_BYTES_MAX, ObjectName};
+use super::object::{ChangeSpan, EXTENSION, FOLDER, JournalObject, OBJECT_BYTES_MAX, ObjectName};
 use super::problem::{JournalFault, JournalProblem};
 use crate::error::{BackupError, Defect};
+use crate::manifest::Manifest;
 use crate::repository::Repository;
 use crate::root::Root;
 
 /// How many objects are read at once. Most are small, so the round trips take the time.
 const CONCURRENT_READS: usize = 16;
+/// If all concurrent reads fail after this long, the others would only add their timeouts.
+const STALL: Duration = Duration::from_secs(10);
 
 /// The objects that a state of the domain does not cover, of all histories.
 #[derive(Debug, Default)]
@@ -54,6 +58,33 @@ impl Repository {
         domain: DomainId,
         coverage: &JournalCoverage,
     ) -> Result<Journal, BackupError> {
+        self.read_objects(domain, coverage, |_| {}).await
+    }
+
+    /// Like [`Repository::read_journal`], but keeps no records, and so needs little memory.
+    ///
+    /// # Errors
+    /// If the listing fails.
+    pub async fn outline_journal(
+        &self,
+        domain: DomainId,
+        coverage: &JournalCoverage,
+    ) -> Result<Journal, BackupError> {
+        let drop_records = |object: &mut JournalObject| {
+            object.keys = Vec::new();
+            if let Some(span) = &mut object.span {
+                *span = ChangeSpan { after_index: span.after_index, ..ChangeSpan::default() };
+            }
+        };
+        self.read_objects(domain, coverage, drop_records).await
+    }
+
+    async fn read_objects(
+        &self,
+        domain: DomainId,
+        coverage: &JournalCoverage,
+        trim: fn(&mut JournalObject),
+    ) -> Result<Journal, BackupError> {
         let mut journal = Journal::default();
         let mut seen = BTreeSet::new();
         for (path, _) in self.list(Root::Given, FOLDER).await? {
@@ -73,9 +104,18 @@ impl Repository {
             for name in &names {
                 reads.push(self.read_journal_object(*name, domain));
             }
-            for (name, read) in names.iter().zip(join_all(reads).await) {
+            let began = Instant::now();
+            let reads = join_all(reads).await;
+            if began.elapsed() >= STALL
+                && reads.iter().all(|it| matches!(it, Err(JournalFault::Unreadable(_))))
+            {
+                let fault = JournalFault::Unreadable("the store has stopped answering".to_owned());
+                journal.problems.extend(unread.drain(..).map(|name| fault.clone().of(name)));
+            }
+            for (name, read) in names.iter().zip(reads) {
                 match read {
-                    Ok(object) => {
+                    Ok(mut object) => {
+                        trim(&mut object);
                         // A listing may be incomplete, so only a read shows that an object is gone.
                         let previous = object.previous.filter(|it| !coverage.covers(it.log_index));
                         unread.extend(previous.filter(|previous| seen.insert(*previous)));
@@ -105,9 +145,30 @@ impl Repository {
 }
 
 impl Journal {
-    /// Drops the objects from after `until_ms`, and returns their number.
-    pub fn drop_after(&mut self, until_ms: u64) -> usize {
-        self.objects.extract_if(.., |object| object.time_ms > until_ms).count()
+    /// Adds what another copy of the repository has. An intact object makes up for a faulty one.
+    pub fn merge(&mut self, other: Self) {
+        self.objects.extend(other.objects);
+        self.objects.sort_by_key(|object| object.name);
+        self.objects.dedup_by_key(|object| object.name);
+        self.problems.extend(other.problems);
+        let mut named: BTreeSet<_> = self.objects.iter().map(|it| it.name.to_string()).collect();
+        self.problems.retain(|problem| named.insert(problem.object.clone()));
+    }
+
+    /// The cluster time up to which the objects continue `backup` without a gap.
+    pub fn reach_ms(&self, backup: &Manifest) -> u64 {
+        let spans = self.objects.iter().filter_map(|it| Some((it.span.as_ref()?.after_index, it)));
+        let mut spans: Vec<_> = spans.collect();
+        spans.sort_by_key(|(after_index, _)| *after_index);
+        let mut log_index = backup.log_index;
+        let mut time_ms = backup.checkpoint.time_ms;
+        for (after_index, object) in spans {
+            if (after_index..object.name.log_index).contains(&log_index) {
+                log_index = object.name.log_index;
+                time_ms = time_ms.max(object.time_ms);
+            }
+        }
+        time_ms
     }
 
     /// What a domain covers once it has the keys of these objects: each unbroken run of objects.
@@ -126,7 +187,8 @@ impl Journal {
             match ranges.last_mut().filter(|_| continues_run) {
                 Some(range) => range.last = log_index,
                 None => {
-                    ranges.push(LogRange { first: log_index, last: log_index });
+                    let first = object.span.as_ref().map_or(log_index, |span| span.after_index + 1);
+                    ranges.push(LogRange { first, last: log_index });
                     run.clear();
                 }
             }

@@ -2,10 +2,13 @@
 //! confirmed object since.
 
 use conclave_pki::domain::DomainId;
+use conclave_proto::record::LogRange;
 
+use super::coverage::JournalCoverage;
 use super::object::ObjectName;
 use super::problem::{JournalFault, JournalProblem};
 use crate::error::{BackupError, Defect};
+use crate::manifest::Manifest;
 use crate::repository::{Repository, parse_id};
 use crate::root::Root;
 
@@ -22,7 +25,7 @@ pub struct Scrubbed {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Damage {
-    #[error("no backup of this history is left")]
+    #[error("the newest backup of this history is gone")]
     NoBackup,
     #[error("the newest backup, {id}, is unusable")]
     Backup { id: String, defect: Defect },
@@ -49,7 +52,7 @@ impl Repository {
         };
         let mut read = Scrubbed::default();
         match self.scrub_snapshot(&id, domain).await {
-            Ok(bytes) => read.snapshot_bytes = bytes,
+            Ok(manifest) => read.snapshot_bytes = manifest.snapshot_bytes,
             Err(BackupError::Invalid { defect: Defect::Format(_), .. }) => return Ok(Ok(read)),
             Err(BackupError::Invalid { id, defect }) => {
                 return Ok(Err(Damage::Backup { id, defect }));
@@ -68,10 +71,37 @@ impl Repository {
         Ok(Ok(read))
     }
 
-    async fn scrub_snapshot(&self, id: &str, domain: DomainId) -> Result<u64, BackupError> {
+    /// The cluster time that the newest intact backup in the log range `history` and its objects reach.
+    /// `None` without such a backup.
+    ///
+    /// # Errors
+    /// If a listing fails.
+    pub async fn find_restorable_ms(
+        &self,
+        domain: DomainId,
+        history: LogRange,
+    ) -> Result<Option<u64>, BackupError> {
+        for (id, _) in self.list_manifests(&[Root::Given]).await?.into_iter().rev() {
+            if !parse_id(&id)
+                .is_some_and(|(_, index)| (history.first..=history.last).contains(&index))
+            {
+                continue;
+            }
+            let backup = match self.scrub_snapshot(&id, domain).await {
+                Err(BackupError::Invalid { .. }) => continue,
+                backup => backup?,
+            };
+            let covered =
+                JournalCoverage::outside(LogRange { first: backup.log_index + 1, ..history });
+            return Ok(Some(self.outline_journal(domain, &covered).await?.reach_ms(&backup)));
+        }
+        Ok(None)
+    }
+
+    async fn scrub_snapshot(&self, id: &str, domain: DomainId) -> Result<Manifest, BackupError> {
         let signed = self.manifest_under(Root::Given, id).await.map_err(|defect| defect.of(id))?;
         let manifest = signed.authenticate(domain).map_err(|defect| defect.of(id))?;
         self.copy_snapshot(manifest, None).await?;
-        Ok(manifest.snapshot_bytes)
+        Ok(manifest.clone())
     }
 }

@@ -6,6 +6,8 @@ pub(crate) mod progress;
 pub(crate) mod session_file;
 mod signals;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{
     future::Future,
     io::{self, IsTerminal, Write},
@@ -39,11 +41,18 @@ pub(crate) struct App {
     /// Chosen on first use, so that a command without a domain ignores the profiles.
     destination: OnceLock<Result<Destination, String>>,
     spinners: MultiProgress,
+    /// Whether a node has answered a change before the key journal had it.
+    has_unsaved_change: Arc<AtomicBool>,
 }
 
 impl App {
     pub(crate) fn new(global: GlobalOptions) -> Self {
-        Self { global, destination: OnceLock::new(), spinners: SPINNERS.clone() }
+        Self {
+            global,
+            destination: OnceLock::new(),
+            spinners: SPINNERS.clone(),
+            has_unsaved_change: Arc::default(),
+        }
     }
 
     pub(crate) fn output(&self) -> Format {
@@ -223,6 +232,9 @@ impl App {
 
     fn with_warnings(&self, client: Client) -> Client {
         let timeout = client.timeout();
+        let has_unsaved_change = Arc::clone(&self.has_unsaved_change);
+        let client =
+            client.on_unsaved_change(move || has_unsaved_change.store(true, Ordering::Relaxed));
         if self.output() == Format::Json {
             // Scripts expect a single JSON object on stderr.
             return client;
@@ -274,7 +286,18 @@ impl App {
         json: &impl Serialize,
         table: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), CliError> {
+        let is_unsaved = self.has_unsaved_change.swap(false, Ordering::Relaxed);
+        if is_unsaved {
+            self.print_warning("warning: the change is in effect, but the key journal has not saved it yet, so a restore would undo it; see `conclave backup journal status`");
+        }
         match self.global.output {
+            Format::Json if is_unsaved => print(stdout_for_json(), |out| {
+                let mut json = serde_json::to_value(json)?;
+                if let Some(fields) = json.as_object_mut() {
+                    fields.insert("unsaved".to_owned(), true.into());
+                }
+                writeln!(out, "{json}")
+            }),
             Format::Json => print(stdout_for_json(), |out| {
                 serde_json::to_writer(&mut *out, json)?;
                 writeln!(out)

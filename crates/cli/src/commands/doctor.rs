@@ -134,6 +134,9 @@ fn finish(
         if let Some((readiness, seen)) = readiness.zip(current) {
             let summary = restart_readiness::summary(readiness, &seen.status.nodes);
             writeln!(out, "restart readiness: {}", printable(&summary))?;
+            if let Some(until) = restart_readiness::describe_restorable(readiness) {
+                writeln!(out, "restorable until: {until}")?;
+            }
         }
         writeln!(out, "{counts}")
     })?;

@@ -53,6 +53,18 @@ fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {
     assert!(metrics.contains(&waiting), "{metrics}");
     assert!(!metrics.contains("\nconclave_backup_journal_oldest_waiting_seconds 0\n"), "{metrics}");
 
+    // A revocation takes effect without the store, and says that it is unsaved.
+    assert_eq!(site.call(&format!("key disable {}", old[0].key))["unsaved"], true);
+    assert_eq!(site.states(&old[..1]), ["Disabled"]);
+    site.assert_decrypts(&old);
+    assert!(status["restorable_until"].is_string());
+    assert_eq!(site.call("backup journal status")["restorable_until"], status["restorable_until"]);
+    assert_eq!(report["restart_readiness"]["restorable_until"], status["restorable_until"]);
+    let gauge =
+        metrics.split_once("\nconclave_backup_restorable_until_timestamp_seconds ").unwrap().1;
+    let seconds: u64 = gauge.lines().next().unwrap().parse().unwrap();
+    assert_eq!(status["restorable_until"], conclave_analysis::text::utc(seconds * 1_000));
+
     store.bucket().set_rule(|_| None);
     site.wait_until_saved();
     let new = encrypt(&site);
@@ -68,7 +80,6 @@ fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {
     site.destroy();
     assert_eq!(site.restore(&[])["journal"]["mode"], "require");
     site.assert_decrypts(&[old.clone(), during, after].concat());
-    site.call("key enable alias/new");
     assert_eq!(run_with_input(site.cluster.cli().arg("decrypt"), &new.stdout).stdout, b"new");
 
     // Only an operator changes the mode, and needs no store to lower it.

@@ -60,6 +60,11 @@ impl JoiningClient {
         &self.client
     }
 
+    /// See [`Client::on_unsaved_change`]. No change is ever joined.
+    pub fn on_unsaved_change(&self, observer: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { client: self.client.on_unsaved_change(observer), queues: Arc::clone(&self.queues) }
+    }
+
     /// Like [`Client::call_aws`], under `request_id`.
     ///
     /// # Errors

@@ -65,7 +65,7 @@ function summary({
   no_quorum,
   spare_voters,
   placement,
-  backup_ms,
+  restorable_until_ms,
   journal,
   problems,
   is_further_account,
@@ -101,10 +101,10 @@ function summary({
       ? tile("Survival goal", placement.survive, goal, !placement.goal_met)
       : tile("Survival goal", "None", "The domain has no goal", false),
     tile(
-      "Last verified backup",
-      utc(backup_ms).slice(0, 10) || "None",
-      backup_ms ? `${utc(backup_ms).slice(11)} UTC` : "",
-      !backup_ms,
+      "Restorable until",
+      utc(restorable_until_ms).slice(0, 10) || "None",
+      restorable_until_ms ? `${utc(restorable_until_ms).slice(11)} UTC` : "",
+      !restorable_until_ms,
     ),
     journal &&
       tile(
@@ -117,9 +117,10 @@ function summary({
 }
 
 /** @param {NonNullable<Health["journal"]>} journal */
-function describeJournal({ mode, waiting_keys, awaits_backup }) {
+function describeJournal({ mode, waiting_keys, waiting_changes, awaits_backup }) {
   if (mode === "off") return "A restore loses new keys";
   if (waiting_keys) return `${count(waiting_keys, "key")} not saved yet`;
+  if (waiting_changes) return `${count(waiting_changes, "change")} not saved yet`;
   return awaits_backup ? "Waits for a backup" : "All keys are saved";
 }
 

@@ -77,6 +77,7 @@ pub(super) async fn health(call: Call) -> CallResult {
         "placement": status.placement.as_ref().map(placement_json),
         "drill_targets": targets.map(|target| &target.name).collect::<Vec<_>>(),
         "backup_ms": status.restart_readiness.as_ref().map_or(0, |it| it.backup_ms),
+        "restorable_until_ms": status.restart_readiness.as_ref().map_or(0, |it| it.restorable_until_ms.unwrap_or(it.backup_ms)),
         "journal": journal::of(status).map(journal::to_json),
         "nodes": status.nodes.iter().map(member_json).collect::<Value>(),
         "link_findings": link_findings(status),

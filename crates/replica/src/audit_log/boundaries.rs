@@ -26,11 +26,20 @@ impl BoundaryFile {
 
     /// The boundaries. Empty unless the file was written under `key`.
     pub(crate) fn load(&self, key: Option<&Key>) -> Vec<ChainPosition> {
+        self.load_if(|tag, content| *tag == boundaries_mac(key, content))
+    }
+
+    /// The boundaries, for a caller that checks them against the end of the chain.
+    pub(crate) fn load_unauthenticated(&self) -> Vec<ChainPosition> {
+        self.load_if(|_, _| true)
+    }
+
+    fn load_if(&self, accepts: impl Fn(&[u8; TAG_BYTES], &[u8]) -> bool) -> Vec<ChainPosition> {
         let load = || {
             let mut bytes = Vec::new();
             open_file(&self.0).ok()?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
             let (tag, content) = bytes.split_first_chunk::<TAG_BYTES>()?;
-            (*tag == boundaries_mac(key, content)).then(|| ChainPosition::decode_all(content))?
+            accepts(tag, content).then(|| ChainPosition::decode_all(content))?
         };
         load().unwrap_or_default()
     }

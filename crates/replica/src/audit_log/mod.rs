@@ -44,7 +44,7 @@ pub(crate) use self::files::AuditLog;
 pub(crate) use self::fill::{FetchedSegment, explain_gap, open_gaps};
 pub(crate) use self::gap::{Gap, PublishedStatus};
 pub(crate) use self::layout::{ChainEnd, ChainPosition};
-pub(crate) use self::offline::read_chain;
+pub(crate) use self::offline::{discard_gap, read_chain};
 pub(crate) use self::outline::OutlineFiles;
 pub(crate) use self::scrub::Scrub;
 pub(crate) use self::tree::read_leaf;

@@ -1,14 +1,16 @@
-//! Reads the audit files of a stopped node, without changing a file.
+//! The audit files in a recovery: reads those of a stopped node, and prunes their copies.
 
 use std::fs;
 use std::path::Path;
 
-use conclave_audit::check_chain_entry;
 use conclave_audit::segment::Reader;
+use conclave_audit::{Head, check_chain_entry};
 use conclave_proto::audit::ChainEntry;
 
 use super::error::AuditLogError;
+use super::gap::Gap;
 use super::layout::{ChainEnd, ChainPosition, segment_path};
+use super::scan::list_files;
 use crate::disk::OnFile;
 
 /// Gives each entry from `start` to `end` to `take`. The entries are authentic only if the call
@@ -44,4 +46,15 @@ pub(crate) fn read_chain(
             Err(AuditLogError::Differs { dir: dir.to_owned(), found: at.size, named: end.size })
         }
     }
+}
+
+/// Deletes the copies of the files in `gap`. If it reaches the `head` of the snapshot, the later files
+/// go too, because the entries from the Raft log then begin a segment of their own.
+pub(crate) fn discard_gap(dir: &Path, gap: &Gap, head: &Head) -> Result<(), AuditLogError> {
+    for (number, path) in list_files(dir)? {
+        if number < gap.until.segment || gap.until.head == *head {
+            fs::remove_file(&path).on(&path)?;
+        }
+    }
+    Ok(())
 }

@@ -43,6 +43,18 @@ pub async fn read_keeping(
     source: &Source,
     is_kept: impl Fn(Kind) -> bool,
 ) -> Result<SourceContents, RecoveryError> {
+    read_before(source, u64::MAX, is_kept).await
+}
+
+/// Like [`read_keeping`], without the log entries from `end` on.
+///
+/// # Errors
+/// See [`read`].
+pub async fn read_before(
+    source: &Source,
+    end: u64,
+    is_kept: impl Fn(Kind) -> bool,
+) -> Result<SourceContents, RecoveryError> {
     let files = SourceFiles::open(source)?;
     // The log comes first, because only the log tells the format of a disk.
     let log = files.log()?;
@@ -72,6 +84,7 @@ pub async fn read_keeping(
     let snapshot_index = last.map(|last: LogId| last.index);
     let mut term = last.map_or(0, |last| last.leader_id.term);
     let mut committed_index = snapshot_index.unwrap_or(0);
+    let mut uncertain_checksums = BTreeMap::new();
     if let Some(mut log) = log {
         log.check_snapshot(last).await?;
         macs.log = Some(log.log_end());
@@ -79,7 +92,7 @@ pub async fn read_keeping(
         term = term.max(vote);
         let committed = log.read_committed().await?.map_or(0, |committed| committed.index);
         committed_index = committed_index.max(committed);
-        let mut pages = LogPages::after(log, last);
+        let mut pages = LogPages::after(log, last).before(end);
         while let Some(entries) = pages.next(&files).await? {
             for entry in entries {
                 let index = entry.log_id.index;
@@ -100,6 +113,9 @@ pub async fn read_keeping(
                             };
                         }
                     }
+                }
+                if index > committed_index {
+                    uncertain_checksums.insert(index, state.checksum());
                 }
                 term = term.max(entry.log_id.leader_id.term);
                 last = Some(entry.log_id);
@@ -123,6 +139,9 @@ pub async fn read_keeping(
         records: state.records(),
         keys: MemoryStore::restored(state, blobs, Vec::new()),
         voter_sets,
+        uncertain_checksums,
+        replayed: Vec::new(),
+        damaged_audit: None,
         macs,
     })
 }
@@ -235,6 +254,10 @@ impl LogPages {
         let end = log.log_state().ok().and_then(|state| state.last_log_id);
         let next = snapshot.map_or(0, |snapshot| snapshot.index + 1);
         Self { log, next, end: end.map_or(0, |last| last.index + 1) }
+    }
+
+    pub(super) fn before(self, end: u64) -> Self {
+        Self { end: self.end.min(end), ..self }
     }
 
     pub(super) async fn next(

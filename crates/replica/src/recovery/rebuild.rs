@@ -4,7 +4,8 @@
 //! *source*: one surviving disk, or one snapshot with its audit log. `rebuild` then:
 //!
 //! 1. copies the files (*segments*) of the audit log;
-//! 2. applies the source's snapshot and its whole log, including entries not known to be committed;
+//! 2. applies the source's snapshot and its whole log, including entries not known to be committed,
+//!    and then the changes from the key journal;
 //! 3. jumps to a log index far beyond the old log, so that no index of the lost nodes is reused;
 //! 4. writes a snapshot with the new membership, and an empty log that continues the snapshot.
 
@@ -23,7 +24,7 @@ use tokio::sync::mpsc;
 use super::error::RecoveryError;
 use super::read::{LogPages, SourceFiles};
 use super::source::{Source, SourceContents, SourceMacs};
-use crate::audit_log::BoundaryFile;
+use crate::audit_log::{BoundaryFile, discard_gap};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::disk::{DiskMac, FileError, OnFile, create_dir, sync_dir};
@@ -52,7 +53,7 @@ pub async fn rebuild(
     node: PeerNode,
     disk_key: Key,
 ) -> Result<RaftId, RecoveryError> {
-    let raft_id = unused_index_after(summary.last.index);
+    let raft_id = unused_index_after(summary.keys.state().applied().0);
     create_dir(dir).on(dir)?;
     let files = SourceFiles::open(source)?;
     let mut config = ReplicaConfig::new(dir, "", summary.domain_id, raft_id, node.name.clone());
@@ -62,7 +63,7 @@ pub async fn rebuild(
     let mac = Arc::new(DiskMac::with_key(disk_key));
     copy_segments(&files.audit, &config.audit_dir(), summary)?;
     let (snapshots, _) = SnapshotStore::open(&config, mac.clone())?;
-    let applied = replay(&files, &summary.macs, &config, &snapshots).await?;
+    let applied = replay(&files, summary, &config, &snapshots).await?;
     if applied.history().missing != summary.missing_audit {
         return Err(RecoveryError::Changed);
     }
@@ -96,7 +97,7 @@ fn copy_segments(from: &Path, to: &Path, summary: &SourceContents) -> Result<(),
     create_dir(to).on(to)?;
     let entries = match fs::read_dir(from) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return match summary.snapshot_index {
+            return match summary.snapshot_index.filter(|_| summary.damaged_audit.is_none()) {
                 Some(_) => Err(RecoveryError::NoAudit { path: from.to_owned() }),
                 None => Ok(()),
             };
@@ -129,10 +130,11 @@ fn copy_segment(from: &Path, to: &Path) -> Result<(), FileError> {
 /// Applies the source's snapshot and log, and writes the audit log into the new directory.
 async fn replay(
     files: &SourceFiles,
-    authenticated: &SourceMacs,
+    summary: &SourceContents,
     config: &ReplicaConfig,
     snapshots: &SnapshotStore,
 ) -> Result<AppliedState, RecoveryError> {
+    let authenticated = &summary.macs;
     let checked = files.snapshot.as_ref().map(|file| snapshots.check(file));
     let (restored, snapshot) = checked.transpose()?.unzip();
     let log = files.log()?;
@@ -141,6 +143,10 @@ async fn replay(
         return Err(RecoveryError::Changed);
     }
     let mut restored = restored.unwrap_or_else(|| RestoredState::initial(config));
+    if let Some(gap) = &summary.damaged_audit {
+        restored.audit_gaps = vec![gap.clone()];
+        discard_gap(&config.audit_dir(), gap, restored.state.head())?;
+    }
     // No entry can be appended to a lost file.
     if restored.audit_gaps.last().is_some_and(|gap| gap.until.head == *restored.state.head()) {
         restored.state.close_segment();
@@ -156,10 +162,13 @@ async fn replay(
     // Verify the older audit files now. A normal start does so in the background.
     applied.audit_log().verify_all()?;
     if let Some(log) = log {
-        let mut pages = LogPages::after(log, last);
+        let mut pages = LogPages::after(log, last).before(summary.last.index + 1);
         while let Some(entries) = pages.next(files).await? {
             applied.apply(&entries)?;
         }
+    }
+    for change in &summary.replayed {
+        applied.replay(change)?;
     }
     applied.audit_log().sync()?;
     Ok(applied)

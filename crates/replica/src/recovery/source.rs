@@ -2,12 +2,13 @@
 //!
 //! A recovery builds a new Raft group from the source, after the old group has lost its quorum.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use conclave_crypto::Key;
-use conclave_store::{AuditStart, MemoryStore};
+use conclave_store::{AuditStart, MemoryStore, ReplayError, SavedChange};
 
 use super::error::RecoveryError;
 use crate::audit_log::Gap;
@@ -84,6 +85,12 @@ pub struct SourceContents {
     /// The sets of voters that may still commit: the last committed configuration, and all later
     /// configurations in the log.
     pub voter_sets: Vec<BTreeSet<RaftId>>,
+    /// The checksum of the records after each entry that is not known to be committed.
+    pub uncertain_checksums: BTreeMap<u64, u64>,
+    /// The changes from the key journal that follow the last log entry.
+    pub(super) replayed: Vec<Arc<SavedChange>>,
+    /// The audit entries that the recovery gives up because of an unusable file.
+    pub(super) damaged_audit: Option<Gap>,
     pub(super) macs: SourceMacs,
 }
 
@@ -102,6 +109,22 @@ impl SourceContents {
         let is_own = |snapshot: &CheckedSnapshot| keys.iter().any(|key| snapshot.is_authentic(key));
         snapshot.as_ref().is_none_or(is_own)
             && log.is_none_or(|log| keys.iter().any(|key| log.is_authentic(key)))
+    }
+
+    /// Whether `other` was read from the same snapshot and the same log.
+    pub fn has_files_of(&self, other: &Self) -> bool {
+        self.macs == other.macs
+    }
+
+    /// Continues [`Self::keys`] with a change, which a rebuild then applies too. All other fields keep
+    /// describing the source.
+    ///
+    /// # Errors
+    /// If the change does not fit. The contents are unusable afterwards.
+    pub fn replay(&mut self, change: &Arc<SavedChange>) -> Result<(), ReplayError> {
+        self.keys.replay(change)?;
+        self.replayed.push(Arc::clone(change));
+        Ok(())
     }
 
     /// The number of log entries that are not known to be committed.

@@ -16,10 +16,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::{self as proto, outcome};
-use conclave_store::{AppendedEntry, RegisteredSession, StateCheckpoint};
+use conclave_store::{AppendedEntry, RegisteredSession, SavedChange, StateCheckpoint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
+use super::changes::ChangeBuffer;
 use super::content::{AppliedContent, Record, RestoredState};
 use super::error::{ApplyError, RecordError};
 use super::index::BlobIndex;
@@ -86,6 +87,7 @@ impl AppliedState {
         let index = BlobIndex::create(&config.index_dir)?;
         Ok(Self {
             content: PoisoningLock::new(AppliedContent {
+                changes: Mutex::new(ChangeBuffer::after(&state)),
                 state,
                 last_applied,
                 membership,
@@ -267,6 +269,21 @@ impl AppliedState {
         }
     }
 
+    /// For a recovery: applies a change from the key journal. See `State::replay`.
+    pub(crate) fn replay(&self, change: &SavedChange) -> Result<(), ApplyError> {
+        let mut content = self.content.write().expect(UNPOISONED);
+        let applied = content.state.replay(change)?;
+        for (record, blob) in applied.writes {
+            content.index.set(&record, blob.as_deref(), change.log_index())?;
+        }
+        let mut audit_log = self.audit_log();
+        for appended in &applied.chain_entries {
+            audit_log.append_applied(appended)?;
+        }
+        audit_log.write()?;
+        Ok(())
+    }
+
     /// For a recovery: continues as a new Raft group whose log begins after `at`. See
     /// `State::skip_to`.
     pub(crate) fn continue_at(
@@ -301,6 +318,7 @@ impl AppliedState {
         {
             let mut content = self.content.write().expect(UNPOISONED);
             content.index.clear()?;
+            content.changes = Mutex::new(ChangeBuffer::after(&restored.state));
             content.state = restored.state;
             content.last_applied = restored.last_applied;
             content.membership = restored.membership;
@@ -353,6 +371,10 @@ impl ApplyRound {
                     content.keep_pre_image(&record)?;
                     content.index.set(&record, blob.as_deref(), index)?;
                 }
+                applied
+                    .changes
+                    .into_iter()
+                    .for_each(|change| content.changes.get_mut().push(change));
                 self.chain_entries.extend(applied.chain_entries);
                 self.checkpoints.extend(applied.checkpoint);
                 self.registered.extend(applied.registered);

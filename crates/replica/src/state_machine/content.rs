@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use conclave_planted_bugs::Bug;
 use conclave_store::{AuditStart, RecordId, State};
+use parking_lot::Mutex;
 
+use super::changes::ChangeBuffer;
 use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexError};
 use crate::audit_log::Gap;
@@ -25,6 +27,8 @@ pub(crate) struct AppliedContent {
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(super) index: BlobIndex,
+    /// Has its own lock, so that a reader of the state can drop the saved changes.
+    pub(super) changes: Mutex<ChangeBuffer>,
     /// `Some` while a snapshot is being built.
     pub(super) pre_images: Option<PreImages>,
 }

@@ -12,6 +12,8 @@ pub(crate) type RecordError = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum ApplyError {
+    #[error(transparent)]
+    Replay(#[from] conclave_store::ReplayError),
     /// The log contains an entry that this version must not apply.
     #[error(transparent)]
     Fatal(#[from] Fatal),

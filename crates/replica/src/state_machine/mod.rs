@@ -8,6 +8,7 @@
 //! a snapshot.
 
 mod apply;
+mod changes;
 mod content;
 mod error;
 mod frozen;
@@ -17,6 +18,7 @@ mod recent;
 pub(crate) mod tests;
 mod view;
 
+pub use self::changes::ChangeBuffer;
 pub use self::error::ApplyError;
 pub use self::index::IndexError;
 pub use self::view::AppliedView;

@@ -6,7 +6,9 @@ use conclave_store::{
     AuditStart, BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId,
     State, View,
 };
+use parking_lot::MutexGuard;
 
+use super::changes::ChangeBuffer;
 use super::content::AppliedContent;
 
 /// A consistent view of this node's applied state.
@@ -21,6 +23,11 @@ impl AppliedView<'_> {
     /// The store's state, with the audit head, the cluster time and the feature level.
     pub fn state(&self) -> &State {
         &self.content.state
+    }
+
+    /// The newest changes, up to the end of this view.
+    pub fn changes(&self) -> MutexGuard<'_, ChangeBuffer> {
+        self.content.changes.lock()
     }
 
     /// Repeats some reads that have failed, and returns the errors that remain.

@@ -218,7 +218,7 @@ fn domain_keys_record(view: &dyn View) -> Result<record::DomainKeys, KeyringErro
         .map_err(|_| KeyringError::Public { kind: Kind::DomainKeys })
 }
 
-fn unwrap_domain_keys(
+pub(super) fn unwrap_domain_keys(
     root: &Key,
     domain: DomainId,
     epoch: EpochNumber,

@@ -30,6 +30,7 @@ mod load;
 mod name_cache;
 pub mod reencryption;
 pub mod rotation;
+mod saved_keys;
 pub mod unknown_fields;
 
 use std::collections::BTreeMap;
@@ -47,6 +48,7 @@ use prost::Message;
 pub use entries::{DecryptedEntry, EntryError};
 pub use import_token::ImportTokenError;
 pub use load::KeyringError;
+pub use saved_keys::SavedDomainKeys;
 
 use self::name_cache::NameCache;
 use crate::identity_key::IdentityKey;

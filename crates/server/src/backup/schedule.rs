@@ -5,8 +5,8 @@
 //! does the work, and with a folder on each machine, each node fills its own folder.
 //!
 //! The leader also makes a backup when the key journal has none to extend: after the journal was
-//! turned on, and after a change of the domain key or of the operator shares. And it makes one when
-//! the scrub has found damage.
+//! turned on, and after new operator shares. If the journal has a gap, a *healing* backup closes it,
+//! which rereads no older audit file, and neither deletes nor puts off a scheduled backup.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,7 +58,7 @@ pub(crate) async fn run_backup_job(host: DomainHost) {
         access,
         newest: None,
         owes_retention: false,
-        last_full_run: Instant::now(),
+        heals: false,
     };
     let mut pause = RETRY_AFTER_MIN;
     let mut journal_pause = POLL_INTERVAL;
@@ -96,11 +96,14 @@ struct BackupJob<'a> {
     newest: Option<KnownBackup>,
     /// Whether an outage has interrupted the retention, which runs only after a new backup.
     owes_retention: bool,
-    /// When this job has last verified a whole backup, with its audit log.
-    last_full_run: Instant,
+    /// Whether the running backup is a healing one.
+    heals: bool,
 }
 
+/// The last scheduled backup.
+#[derive(Clone, Copy)]
 struct KnownBackup {
+    /// That of a later healing backup, if there is one.
     log_index: u64,
     /// Cluster time.
     time_ms: u64,
@@ -109,12 +112,13 @@ struct KnownBackup {
 }
 
 impl KnownBackup {
-    fn new(manifest: &Manifest) -> Self {
+    fn new(manifest: &Manifest, previous: Option<Self>) -> Self {
+        let previous = previous.filter(|previous| previous.log_index >= manifest.log_index);
         Self {
             log_index: manifest.log_index,
             time_ms: manifest.checkpoint.time_ms,
             operator_generation: manifest.operator_generation,
-            first_seen: Instant::now(),
+            first_seen: previous.map_or_else(Instant::now, |previous| previous.first_seen),
         }
     }
 
@@ -154,30 +158,38 @@ impl BackupJob<'_> {
         let hosted = &self.host.hosted;
         let location = &self.schedule.to;
         let previous = self.newest.take();
-        // Repeated damage must not put off the full runs for ever.
-        let only_heals = self.last_full_run.elapsed() < self.schedule.every
-            && !self.owes_retention
-            && previous.as_ref().is_some_and(|it| hosted.journal.precedes_damage(it.log_index));
         let repository = self.access.open(None).await?;
-        self.newest = self.find_recent(&repository, previous).await?;
-        if self.newest.is_some() {
-            self.last_full_run = Instant::now();
-            hosted.journal.set_wants_backup(false);
-            return Ok(());
+        let catalog = repository.catalog().await.unwrap_or_default();
+        let scheduled =
+            self.find_newest(&catalog, |it| !it.heals).map(|it| KnownBackup::new(it, previous));
+        // Apart from a gap, would the last scheduled backup still do?
+        let scheduled =
+            scheduled.filter(|it| !self.is_due(Some(&KnownBackup { log_index: u64::MAX, ..*it })));
+        let newest = self.find_newest(&catalog, |_| true);
+        self.heals = false;
+        if let Some((scheduled, newest)) = scheduled.zip(newest) {
+            self.heals = hosted.journal.precedes_damage(newest.log_index);
+            if !self.heals && self.accept(&repository, newest).await? {
+                self.newest = Some(KnownBackup { log_index: newest.log_index, ..scheduled });
+                hosted.journal.set_wants_backup(false);
+                return Ok(());
+            }
         }
-        let shared = if only_heals { SharedSegments::Trust } else { SharedSegments::Reread };
+        let shared = if self.heals { SharedSegments::Trust } else { SharedSegments::Reread };
         let created = repository.create_with(&*self, hosted.known_id(), shared).await?;
         for defect in &created.repaired {
             warn!(%location, %defect, "repaired a damaged file of earlier backups; check the storage");
         }
         self.record(&repository, &created.manifest).await?;
-        self.newest = Some(KnownBackup::new(&created.manifest));
+        self.newest = Some(match scheduled.filter(|_| self.heals) {
+            Some(scheduled) => KnownBackup { log_index: created.manifest.log_index, ..scheduled },
+            None => KnownBackup::new(&created.manifest, None),
+        });
         hosted.journal.set_wants_backup(false);
-        if only_heals {
+        if self.heals {
             info!(%location, id = created.manifest.id, "healed the repository with a new backup");
             return Ok(());
         }
-        self.last_full_run = Instant::now();
         let retention = self.apply_retention(&repository, &created).await;
         // Only one further attempt, because credentials without the right to list look like an outage.
         self.owes_retention =
@@ -185,30 +197,20 @@ impl BackupJob<'_> {
         Ok(retention?)
     }
 
-    /// The newest backup in the repository, if it makes a new one unnecessary.
-    async fn find_recent(
-        &self,
-        repository: &Repository,
-        previous: Option<KnownBackup>,
-    ) -> Result<Option<KnownBackup>, AccessError> {
+    /// Whether the recent backup `found` makes a new one unnecessary. Records it if the journal waits for that.
+    async fn accept(&self, repository: &Repository, found: &Manifest) -> Result<bool, AccessError> {
         let replica = &self.host.hosted.replica;
-        let catalog = repository.catalog().await.unwrap_or_default();
-        let Some(found) = self.find_newest(&catalog) else { return Ok(None) };
-        let previous = previous.filter(|previous| previous.log_index >= found.log_index);
-        let first_seen = previous.map_or_else(Instant::now, |previous| previous.first_seen);
-        let known = KnownBackup { first_seen, ..KnownBackup::new(found) };
         let journal = JournalTerms::read(&replica.view())?;
-        if self.is_due(Some(&known))
-            || journal.as_ref().is_some_and(|terms| !terms.accepts(found))
+        if journal.as_ref().is_some_and(|terms| !terms.accepts(found))
             || repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_err()
         {
-            return Ok(None);
+            return Ok(false);
         }
         let is_recorded = journal.map(|terms| terms.is_recorded(&replica.view())).transpose()?;
         if is_recorded == Some(false) {
             self.record(repository, found).await?;
         }
-        Ok(Some(known))
+        Ok(true)
     }
 
     /// The only place where a node deletes old backups and journal objects.
@@ -233,11 +235,17 @@ impl BackupJob<'_> {
     }
 
     /// The newest backup of this history. An old group may have written later backups.
-    fn find_newest<'c>(&self, catalog: &'c Catalog) -> Option<&'c Manifest> {
+    fn find_newest<'c>(
+        &self,
+        catalog: &'c Catalog,
+        is_wanted: fn(&Manifest) -> bool,
+    ) -> Option<&'c Manifest> {
         let signed = catalog.backups().iter().rev().filter_map(|it| it.manifest.as_ref().ok());
         let mut authentic =
             signed.filter_map(|it| it.authenticate(self.host.hosted.known_id()).ok());
-        authentic.find(|manifest| self.host.hosted.is_in_own_history(manifest.log_index))
+        authentic.find(|manifest| {
+            is_wanted(manifest) && self.host.hosted.is_in_own_history(manifest.log_index)
+        })
     }
 
     /// Tries several times, because other nodes may record their backups at the same moment.
@@ -311,7 +319,7 @@ impl BackupSource for BackupJob<'_> {
     async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, AccessError>>, AccessError> {
         let begin = event(vec![Step::Begin.to_parameter()]);
         let revision = record_event(&self.host.hosted, &begin).await?;
-        Ok(stream_backup(Arc::clone(&self.host.hosted), revision.log_index.0)
+        Ok(stream_backup(Arc::clone(&self.host.hosted), revision.log_index.0, self.heals)
             .map(|chunk| Ok(chunk?))
             .boxed())
     }

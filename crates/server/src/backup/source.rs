@@ -30,16 +30,18 @@ const FRONTIERS_MAX: usize = 256;
 
 type ChunkSender = mpsc::Sender<Result<Chunk, RequestError>>;
 
-/// Streams a snapshot that includes the log entry `log_index`, and then the manifest.
+/// Streams a snapshot that includes the log entry `log_index`, and then the manifest. A backup that
+/// `heals` the key journal displaces no scheduled one.
 pub(crate) fn stream_backup(
     hosted: Arc<HostedDomain>,
     log_index: u64,
+    heals: bool,
 ) -> impl Stream<Item = Result<Chunk, RequestError>> {
     let (send, receive) = mpsc::channel(4);
     tokio::spawn(async move {
         tokio::select! {
             () = send.closed() => {}
-            sent = send_backup(&hosted, log_index, &send) => if let Err(error) = sent {
+            sent = send_backup(&hosted, log_index, heals, &send) => if let Err(error) = sent {
                 let _ = send.send(Err(error)).await;
             }
         }
@@ -71,6 +73,7 @@ pub(crate) async fn segment_file(
 async fn send_backup(
     hosted: &Arc<HostedDomain>,
     log_index: u64,
+    heals: bool,
     send: &ChunkSender,
 ) -> Result<(), RequestError> {
     let replaced =
@@ -96,6 +99,7 @@ async fn send_backup(
     manifest.audit_verifier_key = keys.audit_verifier;
     manifest.operator_generation = operator.generation.0;
     manifest.journal = journal;
+    manifest.heals = heals;
     manifest.recovery_ms = Some(hosted.recovery_ms()?);
     let is_current =
         hosted.operator_key()?.is_some_and(|now| now.generation == operator.generation);
@@ -145,6 +149,7 @@ async fn send_snapshot(
         node: hosted.name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         log_index: header.applied_index,
+        last_change_index: header.last_change_index,
         snapshot_bytes,
         snapshot_sha256: sha256.as_ref().to_vec(),
         ..BackupManifest::default()

@@ -7,7 +7,7 @@ pub(crate) mod accounts;
 pub(crate) mod commit;
 mod compute_pool;
 pub(crate) mod decide;
-mod follow_up;
+pub(crate) mod follow_up;
 pub(crate) mod outcome;
 pub(crate) mod principal_queues;
 pub(crate) mod rate_limit;

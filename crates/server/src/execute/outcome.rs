@@ -22,6 +22,8 @@ pub(crate) struct CommittedRequest {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) revision: Revision,
     pub(super) scope: ReplyScope,
+    /// Whether the request writes a record, or is a mutation that may have found its work done.
+    pub(super) is_change: bool,
 }
 
 impl CommittedRequest {

@@ -10,7 +10,7 @@
 //!    The exception is a credential that is refused again and again (`refused_credential.rs`).
 //!
 //! A few requests about multi-region keys need a dry run in a linked domain before step 3, and wait
-//! for that domain before step 4 (`follow_up.rs`). New key material may likewise wait for the journal.
+//! for that domain before step 4 (`follow_up.rs`). A change may likewise wait for the journal.
 //!
 //! Operators' commands, audit reads and the scheduler share steps 2 to 4 (`commit_request`).
 //!
@@ -34,7 +34,7 @@ use crate::execute::compute_pool::prepare_in_pool;
 use crate::execute::decide::{
     decide_request, is_authorized, may_refuse_credential, replay_first_response,
 };
-use crate::execute::follow_up::follow_up;
+use crate::execute::follow_up::{follow_up, wait_until_saved};
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
 use crate::execute::refused_credential::refuse_repetition;
 use crate::execute::restriction::{check_restriction, take_ration};
@@ -137,13 +137,18 @@ async fn admit_and_commit(
         (node.hooks.ask_link)(node, &hosted, question).await;
     };
     let domain = hosted.domain_name();
-    let (response, revision) = outcome.into_response(&domain)?;
-    if !request.needs_follow_up() && !response.awaits_journal(|| hosted.replica.view()) {
-        return Ok(ExecutedRequest { response, domain, revision });
-    }
+    let is_change = outcome.is_change;
+    let (mut response, revision) = outcome.into_response(&domain)?;
+    let mut age = age;
     // Boxed to keep the future of each request small.
-    let followed = Box::pin(follow_up(node, &hosted, &request, age, revision, response));
-    Ok(ExecutedRequest { response: followed.await?, domain, revision })
+    if request.needs_follow_up() || response.awaits_journal(|| hosted.replica.view()) {
+        let began = Instant::now();
+        response = Box::pin(follow_up(node, &hosted, &request, age, revision, response)).await?;
+        age += began.elapsed();
+    }
+    let is_unsaved = is_change
+        && !Box::pin(wait_until_saved(node, &hosted, request.action(), age, revision)).await;
+    Ok(ExecutedRequest { response, domain, revision, is_unsaved })
 }
 
 /// Commits a request together with its audit entry. With `voters`, a successful request also
@@ -244,7 +249,11 @@ async fn decide_and_commit(
         proposed += 1;
         let voters = voters.filter(|_| reply.is_ok());
         // Boxed to keep the future of each request small.
-        let value = Box::new((reply, ReplyScope::of(&body)));
+        let value = Box::new((
+            reply,
+            ReplyScope::of(&body),
+            !body.writes.is_empty() || body.idempotency_key.is_some(),
+        ));
         Ok(match voters {
             Some(voters) => NextStep::ChangeVoters(voters.to_vec(), body, value),
             None => NextStep::Commit(body, value),
@@ -259,15 +268,15 @@ async fn decide_and_commit(
         return Ok(Progress::RefusedCredential);
     }
     let Committed { revision, value, first_response } = committed?;
-    let (reply, scope) = match first_response {
+    let (reply, scope, is_change) = match first_response {
         None => *value,
         // This call is a retry. An earlier attempt with the same request id was committed, so the
         // store has skipped our transaction, and returns the stored reply of that attempt.
         Some(stored) => {
             let repeated = value.0.as_ref().err();
             let reply = replay_first_response(hosted, caller, request, &stored, repeated)?;
-            (reply, ReplyScope::AllAttempts)
+            (reply, ReplyScope::AllAttempts, true)
         }
     };
-    Ok(Progress::Committed(CommittedRequest { reply, revision, scope }))
+    Ok(Progress::Committed(CommittedRequest { reply, revision, scope, is_change }))
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
-use conclave_proto::v1::{NodeStatus, RestartReadiness, SealedCause};
+use conclave_proto::v1::{BackupState, JournalStatus, NodeStatus, RestartReadiness, SealedCause};
 use conclave_seal::RaftId;
 use conclave_seal::restart_readiness::{Evidence, assess};
 use conclave_store::{ReadError, View, Write, public};
@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 use crate::key_journal::{JournalTerms, read_journal_status};
+use crate::unsaved_changes::SaveProgress;
 
 impl HostedDomain {
     /// The restart readiness according to the records applied here. `None` before init.
@@ -51,7 +52,7 @@ impl HostedDomain {
             }
         }
         let key_version_after = self.public_record(&public::NEWEST_KEY_VERSION)?;
-        let journal = read_journal_status(&self.replica.view())?;
+        let (journal, progress) = self.read_journal_progress()?;
         // The journal has the newer versions then, and reports those that wait.
         let is_journaled =
             JournalTerms::read(&self.replica.view())?.is_some() && !journal.awaits_backup;
@@ -68,7 +69,28 @@ impl HostedDomain {
             last_recovery: roster.last_recovery(),
             key_version_after: key_version_after.filter(|_| !is_journaled),
         });
-        Ok(Some(RestartReadiness { journal: Some(journal), ..readiness }))
+        // A node without a quorum cannot know that nothing has changed since its last entry.
+        let known_ms =
+            if self.replica.has_quorum() { now_ms } else { self.replica.view().state().time().0 };
+        let has_backup = matches!(readiness.backup(), BackupState::Fresh | BackupState::Old);
+        let restorable_until_ms =
+            Some(match progress.and_then(|it| it.restorable_until_ms(known_ms)) {
+                Some(_) if self.journal.lacks_repository() => 0,
+                Some(until_ms) => until_ms,
+                None if has_backup => readiness.backup_ms,
+                None => 0,
+            });
+        Ok(Some(RestartReadiness { journal: Some(journal), restorable_until_ms, ..readiness }))
+    }
+
+    fn read_journal_progress(&self) -> Result<(JournalStatus, Option<SaveProgress>), ReadError> {
+        let view = self.replica.view();
+        let mut status = read_journal_status(&view)?;
+        let progress = SaveProgress::read(&view)?;
+        if let Some(progress) = &progress {
+            progress.add_to(&mut status, &view)?;
+        }
+        Ok((status, progress))
     }
 
     /// The cluster time, or the local clock without a quorum. After a restart, the cluster time of

@@ -323,6 +323,7 @@ fn recovery_extras(
         committed_index: from.committed_index,
         audit_size: from.audit_size,
         audit_head: from.audit_head.clone(),
+        replayed_index: from.replayed.map_or(0, |replayed| replayed.log_index),
     });
     if next_level > level {
         extras.writes.push(feature_level::raise_to(next_level));
@@ -383,6 +384,17 @@ fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'stati
             ("madeMs", from.created_ms.to_string()),
             (MADE_WITH_SHARES, shares.join(",")),
         ]);
+        if let Some(replayed) = from.replayed {
+            parameters.extend([
+                ("replayedIndex", replayed.log_index.to_string()),
+                ("replayedTimeMs", replayed.time_ms.to_string()),
+                ("replayedChanges", replayed.changes.to_string()),
+                ("usesMissing", (!from.lossless).to_string()),
+            ]);
+        }
+        let rejected: Vec<_> =
+            from.rejected.iter().map(|it| format!("{}-{}", it.first, it.last)).collect();
+        parameters.extend((!rejected.is_empty()).then(|| ("rejectedIndexes", rejected.join(","))));
     }
     parameters
 }

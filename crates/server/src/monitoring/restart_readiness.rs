@@ -41,6 +41,9 @@ pub(super) fn register_restart_readiness(
     let age = hosted.best_time_ms().saturating_sub(readiness.backup_ms) / 1000;
     let age = (readiness.backup() != BackupState::Missing).then_some(age);
     optional_gauge(registry, "backup_age_seconds", "Age of the newest verified backup", age);
+    let until = readiness.restorable_until_ms.map(|until_ms| until_ms / 1000);
+    let help = "Time up to which a restore would return every change; 0 if none is known to work";
+    optional_gauge(registry, "backup_restorable_until_timestamp_seconds", help, until);
 
     let journal = readiness.journal.as_ref().filter(|it| it.mode != JournalMode::Off.name());
     let waiting = journal.map(|journal| journal.waiting_keys);
@@ -50,6 +53,6 @@ pub(super) fn register_restart_readiness(
         0 => 0,
         since_ms => hosted.best_time_ms().saturating_sub(since_ms) / 1000,
     });
-    let help = "Age of the oldest material that the key journal has yet to save";
+    let help = "Age of the oldest material or change that the key journal has yet to save";
     optional_gauge(registry, "backup_journal_oldest_waiting_seconds", help, age);
 }

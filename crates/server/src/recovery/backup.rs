@@ -12,6 +12,7 @@ use conclave_store::{Kind, public};
 use zeroize::Zeroizing;
 
 use crate::recovery::error::RecoverError;
+use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::decrypt_roots;
 
 /// Checks the signature of a backup with k operator shares, and decrypts the keyring.
@@ -36,14 +37,14 @@ pub fn open_backup(
     keyrings.find_map(Result::ok).ok_or(RecoverError::NoRoot)
 }
 
-/// The inventory of certificates in a backup, with their states at `time_ms`.
+/// The inventory of certificates in a backup after the replay, with their states at that time.
 ///
 /// # Errors
 /// If the snapshot or a record is unreadable.
 pub async fn read_inventory(
     backup: &DownloadedBackup,
     keyring: &Keyring,
-    time_ms: u64,
+    saved: &SavedKeys,
 ) -> Result<Vec<CertificateInfo>, RecoverError> {
     let source = Source::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
     // The state of a token depends on the rights of its creator.
@@ -52,7 +53,10 @@ pub async fn read_inventory(
             || matches!(kind, Kind::CertificateEntry | Kind::IssuingCa | Kind::Principal)
             || matches!(kind, Kind::Role | Kind::AccessSettings | Kind::AccountIndex)
     };
-    let contents = read_keeping(&source, is_kept).await?;
+    let (contents, keyring) = match &saved.replayed {
+        Some(replayed) => (&replayed.contents, &replayed.keyring()?),
+        None => (&read_keeping(&source, is_kept).await?, keyring),
+    };
     // The account is part of the id of each principal's record.
     let domain = public::DOMAIN.read(&contents.keys)?;
     let Domain { name, account, .. } = domain.ok_or(RecoverError::NotInitialized("a domain"))?;
@@ -61,7 +65,7 @@ pub async fn read_inventory(
         keyring,
         cache: &Cache::default(),
         entropy: &mut SystemEntropy,
-        now_ms: time_ms,
+        now_ms: contents.keys.state().time().0,
         node: "",
         region: "",
         member_region: None,

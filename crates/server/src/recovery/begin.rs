@@ -7,17 +7,19 @@
 //!    decrypt the root keys in the source's records.
 //! 3. For a disk, verify the MACs of the log and the snapshot. The *disk key* for the MACs is in
 //!    the node's share file, encrypted under a key derived from the root key.
-//! 4. Rebuild the state as a Raft group of one node, under a new disk key.
-//! 5. Store the keys from the key journal, if any.
+//! 4. Rebuild the state with the replayed changes, as a Raft group of one node, under a new disk key.
+//! 5. Store the salvaged keys, if any.
 //! 6. Store the new disk key encrypted under each root key, and move the directory into place.
 
+use std::borrow::Cow;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_input::time::now_ms;
-use conclave_proto::seal::{Recovered, RecoveredDiskKey};
-use conclave_replica::PeerNode;
-use conclave_replica::recovery;
+use conclave_proto::seal::{Recovered, RecoveredDiskKey, ReplayedChanges};
+use conclave_replica::recovery::{self, RecoveryError};
+use conclave_replica::{ApplyError, PeerNode};
 use conclave_seal::DomainId;
 use conclave_seal::stored::encrypt_disk_keys;
 use zeroize::Zeroizing;
@@ -43,6 +45,12 @@ pub struct RecoveredDataDir {
     pub holds_clients: bool,
     /// The region that the recovery will add to the allowed regions.
     pub added_region: Option<String>,
+    /// The generation of the operator shares that open the node, which a replay may have changed.
+    pub operator_generation: u64,
+    /// How many of these shares it takes.
+    pub operator_threshold: u8,
+    /// The audit entries that the domain gives up.
+    pub lost_audit: Option<Range<u64>>,
 }
 
 /// Builds the data directory for the node configured in `config`. The source must still match
@@ -67,10 +75,9 @@ pub async fn begin(
     }
     let contents = locked.read(options.add_region.is_some()).await?;
     if locked.summarize(&contents)? != *summary {
-        return Err(recovery::RecoveryError::Changed.into());
+        return Err(RecoveryError::Changed.into());
     }
     let opened = locked.authenticate(contents, operator_shares)?;
-    target.check_rules(&opened)?;
     let created = stage(&dir, &target, &opened, None).await?;
     dir.install_unfinished()?;
     Ok(created)
@@ -95,18 +102,35 @@ pub(super) async fn stage(
 async fn write_domain(
     dir: &DataDir,
     target: &Target,
-    OpenedSource { locked, contents, summary, roots, shares }: &OpenedSource,
+    source: &OpenedSource,
     verdict: Option<&Verdict>,
 ) -> Result<RecoveredDataDir, RecoverError> {
+    let saved = target.options.saved_keys.as_deref();
+    saved.map(|saved| saved.check_source(&source.summary)).transpose()?;
+    let opened = saved.and_then(|saved| saved.replayed.as_ref()).unwrap_or(source);
+    target.check_rules(opened)?;
+    let OpenedSource { locked, contents, summary, roots, shares } = opened;
+    let mut contents = Cow::Borrowed(contents);
+    if target.options.accept_audit_loss {
+        recovery::give_up_damaged_audit(&locked.source, contents.to_mut())?;
+    }
+    let lost_audit = contents.missing_audit.last().map(|gap| contents.audit_first..gap.end);
     let added_region = target.next_placement(&summary.terms)?.map(|_| target.region.clone());
     let unfinished = dir.begin_unfinished(contents.domain_id)?;
     let disk_key = Key::generate(&mut SystemEntropy);
     let node = PeerNode { name: target.name.clone(), peer: target.config.peer.advertise.clone() };
-    let raft_id =
-        recovery::rebuild(&locked.source, contents, unfinished.path(), node, disk_key.duplicate())
-            .await?;
-    let saved = target.options.saved_keys.as_ref();
-    let keys_sha256 = match saved.map(|saved| saved.staged_for(summary)).transpose()?.flatten() {
+    let rebuilt =
+        recovery::rebuild(&locked.source, &contents, unfinished.path(), node, disk_key.duplicate());
+    let raft_id = rebuilt.await.map_err(|error| match error {
+        RecoveryError::AuditLog(error) | RecoveryError::Apply(ApplyError::AuditLog(error))
+            if !target.options.accept_audit_loss =>
+        {
+            RecoverError::DamagedAudit(error)
+        }
+        error => error.into(),
+    })?;
+    let replay = saved.and_then(|saved| saved.summary.replay.as_ref());
+    let keys_sha256 = match saved.and_then(|saved| saved.staged.as_ref()) {
         Some(staged) => unfinished.put_saved_keys(staged)?,
         None => Vec::new(),
     };
@@ -123,11 +147,18 @@ async fn write_domain(
         audit_head: summary.audit_head.to_vec(),
         disk_keys: Vec::new(),
         shares: shares.iter().copied().map(u32::from).collect(),
-        hold_clients: target.options.hold_clients,
+        hold_clients: target.options.hold_clients
+            || saved.is_some_and(|it| it.summary.holds_clients),
         add_region: added_region.clone(),
-        accept_audit_loss: target.options.accept_audit_loss && summary.lost_audit.is_some(),
+        accept_audit_loss: target.options.accept_audit_loss && lost_audit.is_some(),
         lossless: verdict == Some(&Verdict::Lossless),
         keys_sha256,
+        replayed: replay.map(|it| ReplayedChanges {
+            log_index: it.log_index,
+            time_ms: it.time_ms,
+            changes: it.changes.len() as u64,
+        }),
+        rejected: saved.map(|saved| saved.rejected.clone()).unwrap_or_default(),
     };
     // The context covers the options, so a version that ignores an option cannot open the disk.
     let (context, domain) = (recovery_context(raft_id, &recovered), DomainId(contents.domain_id));
@@ -143,5 +174,8 @@ async fn write_domain(
         raft_id,
         holds_clients: recovered.hold_clients || summary.terms.holds_clients,
         added_region,
+        operator_generation: summary.operator_generation,
+        operator_threshold: summary.operator_threshold,
+        lost_audit,
     })
 }

@@ -135,6 +135,14 @@ pub enum RecoverError {
         /// The absent or unusable files.
         reason: String,
     },
+    /// An audit file of the source is unusable.
+    #[error(
+        "{0}\nIf you have no intact copy, --accept-audit-loss recovers the keys without the audit entries up to that file"
+    )]
+    DamagedAudit(conclave_replica::AuditLogError),
+    /// A saved change does not fit the records.
+    #[error(transparent)]
+    Replay(#[from] conclave_store::ReplayError),
     /// The nodes of the domain do not fence themselves.
     #[error(
         "this domain does not have the goal standby, so its old nodes do not fence themselves; after a lost quorum, use `conclave recover begin`"

@@ -1,332 +1,245 @@
-//! Reads the key journal for a recovery, a restore or a promotion, offline.
+//! Reads the key journal for a recovery, a restore, a promotion or an import of keys, offline.
 //!
-//! 1. Read the objects that the source does not cover. Only the source's identity key and its
-//!    successors count, so a node that was stolen before the last new operator shares forges nothing.
-//! 2. Decrypt each key. After a rotation of the domain key, and in another history, that takes the
-//!    keyring of a newer backup.
-//! 3. Encrypt the key under the source's domain key, so that the recovered node needs nothing else.
-//! 4. Work out what each key and each stored key adds, for the statement to the operators.
+//! 1. Read the objects that the source neither covers nor has rejected. Only the source's identity key
+//!    and its successors count, so a node that was stolen before the last new operator shares forges nothing.
+//! 2. Replay the changes that continue the source (`replay`).
+//! 3. Reject what is later than the operators' time limit.
+//! 4. Take the keys out of the rest (`salvage`), and work out what they add (`preview`).
+//!
+//! An import takes only the last step, with the rejected objects too.
 
 use std::collections::BTreeSet;
 
-use conclave_backup::{
-    BackupError, Journal, JournalCoverage, JournalFault, JournalObject, ObjectName, Repository,
-};
-use conclave_crypto::SystemEntropy;
-use conclave_kms::journal::{
-    RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey, StoredKeyPreview,
-    entry_key, entry_stored_key, read_backlog, read_confirmed_object, read_settings,
-    reencrypt_entry,
-};
+use conclave_backup::{JournalCoverage, JournalObject, Repository, read_restores};
+use conclave_kms::journal::read_settings;
 use conclave_pki::RegionName;
-use conclave_proto::record::{JournalEntry, LogRange, StagedKeys, Unsaved};
-use conclave_replica::recovery::read_keeping;
+use conclave_proto::Feature;
+use conclave_proto::record::StagedKeys;
+use conclave_proto::seal::RejectedRange;
 use conclave_seal::{DomainId, Keyring};
-use conclave_store::{Kind, MemoryStore, RecordId, View, public};
+use conclave_store::SavedChange;
 use zeroize::Zeroizing;
 
-use crate::data_dir::files::FORMAT;
-use crate::key_journal::{UNFIT_MATERIAL, group_by_key};
-use crate::recovery::backup::open_backup;
 use crate::recovery::error::RecoverError;
-use crate::recovery::saved_keys::{JournalSummary, KeySummary, SavedKeys, SkippedKey};
-use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput};
+use crate::recovery::locations::Repositories;
+use crate::recovery::preview::Preview;
+use crate::recovery::replay::{Replay, find_replaced_entry};
+use crate::recovery::saved_keys::{JournalSummary, ReplaySummary, SavedEntries, SavedKeys};
+use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput, roster};
+use crate::recovery::unreplayed::Unreplayed;
+use crate::recovery::waiting_keys::{find_saved_markers, read_unconfirmed};
 
-/// The operators' choices that affect the keys from the journal.
+/// The operators' choices that affect what comes from the journal.
 #[derive(Clone, Debug, Default)]
 pub struct JournalOptions {
-    /// Objects from after this cluster time are ignored.
+    /// Changes and keys from after this cluster time are rejected.
     pub until_ms: Option<u64>,
+    /// Whether the time limit brings a client hold.
+    pub holds_clients: bool,
     /// The region that the recovery adds. A residency rule may then keep a key out.
     pub add_region: Option<RegionName>,
+    /// Why the configured location is not among the repositories.
+    pub unread_reason: Option<String>,
+    /// The configured location, if it has no backup of the domain.
+    pub empty_location: Option<String>,
 }
 
-/// Finds the key versions in `repository` that the source lacks. A faulty object is named in the
-/// summary, and does not affect the others.
+/// Finds the changes and the keys in `repositories` that the source lacks. A faulty object is named in
+/// the summary.
 ///
 /// # Errors
 /// If the source is unusable, or the shares do not open it.
 pub async fn read_saved_keys(
     from: &RecoveryInput,
-    repository: &Repository,
+    repositories: &[&Repository],
     operator_shares: &[Zeroizing<String>],
     options: &JournalOptions,
 ) -> Result<SavedKeys, RecoverError> {
+    let opened = open(from, operator_shares).await?;
+    collect_saved_keys(&opened, repositories, operator_shares, options).await
+}
+
+/// Finds the keys of other histories that `live`, a new snapshot of a running domain, lacks. The result
+/// is under that domain's key. Objects from before its present shares need the earlier shares too.
+///
+/// # Errors
+/// See [`read_saved_keys`].
+pub async fn read_keys_to_import(
+    live: &RecoveryInput,
+    repository: &Repository,
+    shares: &[Zeroizing<String>],
+) -> Result<(StagedKeys, JournalSummary), RecoverError> {
+    let opened = open(live, shares).await?.with_keys(u64::MAX, shares).await?;
+    let known = JournalCoverage::read(&opened.contents.keys, opened.summary.last_index)?;
+    let own_ms = roster(&opened.contents)?.last_recovery().time_ms;
+    let signer = DomainId(opened.summary.domain_id);
+    let mut repositories = Repositories { all: &[repository], signer, failure: None };
+    let mut rest = Unreplayed::read(&mut repositories, &known).await;
+    rest.journal.objects.retain(|object| object.recovery_ms != own_ms);
+    rest.select_backups(|history, backup| history != own_ms && !known.covers(backup.log_index));
+    let unread_location = repositories.find_unread_location(&opened.contents.keys).await?;
+    let mut summary = JournalSummary {
+        listing_error: repositories.failure,
+        unread_location,
+        ..Default::default()
+    };
+    let preview =
+        Preview { opened: &opened, keyring: &opened.keyring()?, add_region: None, only_adds: true };
+    let staged = rest.salvage(&preview, shares, &mut summary).await?;
+    Ok((staged, summary))
+}
+
+async fn open(
+    from: &RecoveryInput,
+    shares: &[Zeroizing<String>],
+) -> Result<OpenedSource, RecoverError> {
     let locked = LockedSource::open(from)?;
     let contents = locked.read(false).await?;
-    let opened = locked.authenticate(contents, operator_shares)?;
-    collect_saved_keys(&opened, repository, operator_shares, options).await
+    locked.authenticate(contents, shares)
 }
 
 pub(super) async fn collect_saved_keys(
     opened: &OpenedSource,
-    repository: &Repository,
-    operator_shares: &[Zeroizing<String>],
+    all: &[&Repository],
+    shares: &[Zeroizing<String>],
     options: &JournalOptions,
 ) -> Result<SavedKeys, RecoverError> {
     let OpenedSource { contents, summary: source, .. } = opened;
-    let keyring = opened.keyring()?;
-    let signer = keyring.identity_key().keys().domain();
-    let coverage = JournalCoverage::read(&contents.keys, source.committed_index)?;
-    let mut summary = JournalSummary { mode: source.terms.journal_mode, ..Default::default() };
-    let mut journal = repository.read_journal(signer, &coverage).await.unwrap_or_else(|error| {
-        summary.listing_error = Some(error.to_string());
-        Journal::default()
+    let signer = opened.keyring()?.identity_key().keys().domain();
+    let mut repositories = Repositories { all, signer, failure: options.unread_reason.clone() };
+    let covered = JournalCoverage::read(&contents.keys, source.committed_index)?;
+    let rejected = read_restores(&contents.keys)?.rejected;
+    let has_rejected = rejected.iter().any(|range| !covered.covers(range.last));
+    let known = JournalCoverage::from([covered.into_ranges(), rejected].concat());
+    let mut rest = Unreplayed::read(&mut repositories, &known).await;
+    rest.journal.objects.extend(read_unconfirmed(opened, &mut repositories).await?);
+    let mut summary = JournalSummary {
+        mode: source.terms.journal_mode,
+        holds_clients: options.holds_clients
+            && Feature::ClientHolds.is_in(source.terms.feature_level),
+        has_rejected,
+        late_source_ms: options
+            .until_ms
+            .is_some_and(|it| it < source.time_ms)
+            .then_some(source.time_ms),
+        ..Default::default()
+    };
+    if source.terms.has_journal() && rest.journal.objects.is_empty() {
+        summary.unread_location = repositories.find_unread_location(&contents.keys).await?;
+    }
+    summary.listing_error = repositories.failure;
+    let history = roster(contents)?.last_recovery();
+    let later = rest.newest_backup().filter(|backup| backup.recovery_ms > history.time_ms);
+    summary.later_history = later.map(ToString::to_string);
+    if !source.terms.has_journal() && rest.journal.objects.is_empty() {
+        summary.problems = rest.journal.problems;
+        return Ok(SavedKeys {
+            source: source.clone(),
+            replayed: None,
+            staged: None,
+            rejected: Vec::new(),
+            summary,
+        });
+    }
+    summary.locations = all.iter().map(|it| it.location().to_string()).collect();
+    summary.empty_location.clone_from(&options.empty_location);
+
+    // What a later history has rejected stays out, unless the operators choose a time again.
+    let rejected_later = match later.filter(|_| options.until_ms.is_none()) {
+        Some(backup) => backup.read_rejected().await.unwrap_or_else(|error| {
+            summary.listing_error = Some(error.to_string());
+            Vec::new()
+        }),
+        None => Vec::new(),
+    };
+    summary.has_rejected |= !rejected_later.is_empty();
+    let barred = JournalCoverage::from(rejected_later.clone());
+    let is_own =
+        |object: &&JournalObject| object.recovery_ms == history.time_ms && object.span.is_some();
+    let own: Vec<_> = rest.journal.objects.iter().filter(is_own).collect();
+    let until_ms = options.until_ms.unwrap_or(u64::MAX);
+    let replaced = find_replaced_entry(opened, &own).filter(|_| until_ms > source.time_ms);
+    let kept = opened.with_keys(replaced.unwrap_or(u64::MAX), shares).await?;
+    let replay = Replay::run(&kept, &own, shares, until_ms, &barred)?;
+    let is_continuous = Feature::ContinuousBackup.is_in(source.terms.feature_level);
+    let saved_markers =
+        if is_continuous { find_saved_markers(&replay.opened, &own)? } else { BTreeSet::new() };
+    // A disk may have further entries that nobody has committed.
+    let saved_index = own.iter().map(|object| object.name.log_index).max().unwrap_or(0);
+    let log_index = replay.chain.end_index.min(saved_index).max(source.committed_index);
+
+    let reached = history.log_index..=replay.chain.end_index;
+    let is_open =
+        |index| !reached.contains(&index) && !known.covers(index) && !barred.covers(index);
+    rest.retain_changes(|change| is_open(change.log_index()));
+    rest.select_backups(|recovery_ms, backup| {
+        recovery_ms == history.time_ms
+            && backup.last_change_index > *reached.end()
+            && is_open(backup.log_index)
     });
-    match read_blocked_keys(opened, repository, signer).await {
-        Ok(objects) => journal.objects.extend(objects),
-        Err(BackupError::Record(error)) => return Err(error.into()),
-        Err(error) => summary.listing_error = Some(error.to_string()),
+    rest.drop_foreign(replay.chain.identity_at(u64::MAX));
+    summary.left_out = decrypt_entries(rest.changes(), &replay.latest_keyring);
+    if is_continuous {
+        let gap = rest
+            .describe_gap(history.time_ms, *reached.end())
+            .filter(|_| !replay.has_reached_limit && replay.chain.end_ms < until_ms);
+        let gap = replay.obstacle.clone().or(gap);
+        summary.holds_clients |= gap.is_some() || summary.later_history.is_some();
+        summary.replay = Some(ReplaySummary {
+            log_index,
+            time_ms: replay.chain.end_ms,
+            changes: decrypt_entries(
+                replay.chain.changes.iter().map(AsRef::as_ref),
+                &replay.latest_keyring,
+            ),
+            replaced_entries: source.last_index - kept.summary.last_index,
+            gap,
+        });
     }
-    if source.terms.has_journal() && journal.objects.is_empty() {
-        summary.unread_location = find_unread_location(&contents.keys, repository).await?;
-    }
-    summary.ignored_objects = options.until_ms.map_or(0, |until_ms| journal.drop_after(until_ms));
-    // The entries of the newest history count as the newest, whatever its log index.
-    let mut objects = std::mem::take(&mut journal.objects);
-    objects.sort_by_key(|object| (object.recovery_ms, object.name));
+    let mut rejected = rest.reject_after(until_ms, &mut summary);
+    rejected
+        .extend(rejected_later.iter().map(|it| RejectedRange { first: it.first, last: it.last }));
 
-    let mut keyrings = Keyrings {
-        source: &keyring,
-        newer: Vec::new(),
-        tried: BTreeSet::new(),
-        backups: None,
-        repository,
-        operator_shares,
-        signer,
-    };
-    let starts = read_settings(&contents.keys)?.starts;
-    let mut staged = StagedKeys { format: FORMAT, ..StagedKeys::default() };
-    let mut saved_ms = Vec::new();
-    for mut object in objects {
-        let entries = std::mem::take(&mut object.keys);
-        let mut is_complete = true;
-        for entry in &entries {
-            let Some(entry) = keyrings.reencrypt(entry, &object).await else {
-                is_complete = false;
-                continue;
-            };
-            staged.keys.push(entry);
-            staged.feature_level = staged.feature_level.max(object.feature_level);
-            saved_ms.push(object.time_ms);
-        }
-        summary.was_interrupted |= object.journal_starts > starts;
-        if is_complete {
-            journal.objects.push(object);
-        } else {
-            let JournalObject { name, backup, operator_generation: generation, .. } = object;
-            journal.problems.push(JournalFault::Undecryptable { backup, generation }.of(name));
+    let settings = read_settings(&replay.opened.contents.keys)?;
+    summary.mode = settings.mode;
+    summary.was_interrupted = rest
+        .journal
+        .objects
+        .iter()
+        .any(|it| it.journal_starts > settings.starts && it.span.is_none());
+    let keyring = &replay.opened.keyring()?;
+    let add_region = options.add_region.as_ref();
+    let preview = Preview { opened: &replay.opened, keyring, add_region, only_adds: is_continuous };
+    let mut staged = rest.salvage(&preview, shares, &mut summary).await?;
+    // The rest of an object that the time limit has cut must stay open to an import.
+    for range in &mut staged.objects {
+        if let Some(cut) = rejected.iter().find(|it| (range.first..=range.last).contains(&it.first))
+        {
+            range.last = cut.first.saturating_sub(1);
         }
     }
-    staged.objects = journal.unbroken_ranges();
-    summary.problems = journal.problems;
-    summary.last_ms = saved_ms.iter().copied().max();
-    summary.raised_level = Some(staged.feature_level).filter(|it| *it > source.terms.feature_level);
-    let staged = Some(staged).filter(|staged| !staged.keys.is_empty());
-    if let Some(staged) = &staged {
-        let preview = Preview { opened, keyring: &keyring, options };
-        preview.add_keys(&staged.keys, &saved_ms, &mut summary).await?;
-    }
-    Ok(SavedKeys { source: source.clone(), staged, summary })
+    staged.saved_markers = saved_markers.iter().map(|it| it.to_bytes().to_vec()).collect();
+    replay.count_keys(&kept, &mut summary)?;
+    summary.last_ms = summary.last_ms.max(replay.chain.changes.last().map(|it| it.time.0));
+    let level = staged.feature_level.max(replay.opened.summary.terms.feature_level);
+    summary.raised_level = Some(level).filter(|level| *level > source.terms.feature_level);
+    let has_work = !staged.keys.is_empty()
+        || is_continuous && !(staged.objects.is_empty() && saved_markers.is_empty());
+    let staged = has_work.then_some(staged);
+    Ok(SavedKeys {
+        source: source.clone(),
+        replayed: Some(replay.opened),
+        staged,
+        rejected,
+        summary,
+    })
 }
 
-/// The recorded location of the journal, unless `repository` shows that it is from there.
-async fn find_unread_location(
-    records: &MemoryStore,
-    repository: &Repository,
-) -> Result<Option<String>, RecoverError> {
-    let adopted = public::JOURNAL_REPOSITORY.read(records)?.unwrap_or_default();
-    if !adopted.id.is_empty() {
-        let is_read = repository.has_identity(&adopted.id).await.unwrap_or(false);
-        return Ok((!is_read).then_some(adopted.location));
-    }
-    // The repositories of version 0.4 have no identity.
-    let backups = public::VERIFIED_BACKUPS.read(records)?.unwrap_or_default().backups;
-    let Some(scheduled) = backups.into_iter().rfind(|backup| backup.journal.is_some()) else {
-        return Ok(None);
-    };
-    Ok(repository.manifest(&scheduled.id).await.is_err().then_some(scheduled.location))
-}
-
-/// The saved states of keys that still wait for the journal in the source.
-///
-/// A backup between the writing of an object and its confirmation covers that object, and yet has
-/// the material as unusable. Clients may have used it since, so it must decrypt after the restore.
-/// Without the object, it becomes usable with the first backup of the new history.
-async fn read_blocked_keys(
-    OpenedSource { contents, .. }: &OpenedSource,
-    repository: &Repository,
-    signer: DomainId,
-) -> Result<Vec<JournalObject>, BackupError> {
-    let records = &contents.keys;
-    if read_backlog(records)?.blocked_keys == 0 {
-        return Ok(Vec::new());
-    }
-    let confirmed = read_confirmed_object(records)?;
-    let first = confirmed.and_then(|it| ObjectName::parse(&it.name)).map_or(1, |it| it.log_index);
-    let others = JournalCoverage::outside(LogRange { first, last: contents.committed_index });
-    let mut blocked = BTreeSet::new();
-    for marker in records.list(Kind::Unsaved, None, usize::MAX) {
-        if public::read_message::<Unsaved>(records, marker)?.is_some_and(|it| it.blocks_use) {
-            blocked.insert(*marker.id());
-        }
-    }
-    let is_blocked = |entry: &JournalEntry| {
-        let key = entry.records.first().and_then(|record| RecordId::parse(&record.id).ok());
-        key.is_some_and(|key| blocked.contains(key.id()))
-    };
-    let coverage = JournalCoverage::read(records, contents.committed_index)?;
-    let mut objects = repository.read_journal(signer, &others).await?.objects;
-    objects.retain_mut(|object| {
-        object.keys.retain(is_blocked);
-        coverage.covers(object.name.log_index) && !object.keys.is_empty()
-    });
-    Ok(objects)
-}
-
-/// The keyring of the source, and those of the backups that were needed so far.
-struct Keyrings<'a> {
-    source: &'a Keyring,
-    newer: Vec<Keyring>,
-    /// The ids of the backups that were opened, or cannot be opened.
-    tried: BTreeSet<String>,
-    /// The ids of all backups, oldest first, once they are needed.
-    backups: Option<Vec<String>>,
-    repository: &'a Repository,
-    operator_shares: &'a [Zeroizing<String>],
-    signer: DomainId,
-}
-
-impl Keyrings<'_> {
-    /// The entry under the source's domain key. Two histories use the same numbers for different
-    /// domain keys, so only a trial tells which keyring opens the entry.
-    async fn reencrypt(
-        &mut self,
-        entry: &JournalEntry,
-        object: &JournalObject,
-    ) -> Option<JournalEntry> {
-        loop {
-            for keyring in self.newer.iter().rev().chain([self.source]) {
-                if let Ok(entry) = reencrypt_entry(entry, keyring, self.source, &mut SystemEntropy)
-                {
-                    return Some(entry);
-                }
-            }
-            let id = self.next_backup(object).await?;
-            if let Ok(keyring) = self.open(&id).await {
-                self.newer.push(keyring);
-            }
-        }
-    }
-
-    /// The backup that the object names, and then all others: that one may be damaged or deleted.
-    async fn next_backup(&mut self, object: &JournalObject) -> Option<String> {
-        if self.tried.insert(object.backup.clone()) {
-            return Some(object.backup.clone());
-        }
-        if self.backups.is_none() {
-            self.backups = Some(self.repository.ids().await.unwrap_or_default());
-        }
-        let id = self.backups.as_ref()?.iter().rfind(|id| !self.tried.contains(*id))?.clone();
-        self.tried.insert(id.clone());
-        Some(id)
-    }
-
-    async fn open(&self, id: &str) -> Result<Keyring, RecoverError> {
-        let signed = self.repository.manifest(id).await.map_err(|defect| defect.of(id))?;
-        let manifest = signed.authenticate(self.signer).map_err(|defect| defect.of(id))?;
-        let snapshot = self.repository.download_snapshot(manifest).await?;
-        open_backup(&signed, &snapshot, self.operator_shares)
-    }
-}
-
-/// Decides each `RestoreKey` and `RestoreStoredKey` as the recovered node will, without a commit.
-struct Preview<'a> {
-    opened: &'a OpenedSource,
-    keyring: &'a Keyring,
-    options: &'a JournalOptions,
-}
-
-impl Preview<'_> {
-    /// `saved_ms` has the time of each entry.
-    async fn add_keys(
-        &self,
-        entries: &[JournalEntry],
-        saved_ms: &[u64],
-        summary: &mut JournalSummary,
-    ) -> Result<(), RecoverError> {
-        let is_kept = |kind| !matches!(kind, Kind::Grant | Kind::KeyPolicy | Kind::Alias);
-        let records = read_keeping(&self.opened.locked.source, is_kept).await?.keys;
-        let regions = self.regions()?;
-        let mut stored_keys =
-            StoredKeyPreview::new(&records, self.keyring, self.stored_key_requests(entries)?);
-        for states in group_by_key(entries, entry_key) {
-            let saved = states.entries.iter().map(|entry| SavedKey::decrypt(entry, self.keyring));
-            let saved: Result<Vec<_>, _> = saved.collect();
-            let restore = saved.ok().and_then(RestoreKey::new).ok_or_else(unreadable)?;
-            let key_id = states.id.to_string();
-            stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| unreadable())?;
-            let preview = restore.preview(&records, self.keyring, regions.as_deref());
-            let restored = match preview.map_err(|_| unreadable())? {
-                Ok(restored) => restored,
-                Err(refusal) => {
-                    summary.skipped.push(SkippedKey { key_id, reason: refusal.to_string() });
-                    continue;
-                }
-            };
-            if restored.has_unfit_material {
-                let reason = UNFIT_MATERIAL.to_owned();
-                summary.skipped.push(SkippedKey { key_id: key_id.clone(), reason });
-            } else if restored.effect != RestoreEffect::Destroyed {
-                summary.change_times_ms.insert(key_id.clone(), restore.change_times_ms());
-            }
-            let is_new = match restored.effect {
-                RestoreEffect::Created => true,
-                RestoreEffect::Extended => false,
-                RestoreEffect::Unchanged | RestoreEffect::Destroyed => continue,
-            };
-            summary.missing_accounts.extend(restored.missing_account);
-            summary.keys.push(KeySummary {
-                key_id,
-                is_new,
-                is_disabled: restored.is_disabled,
-                is_rotation_undone: restored.is_rotation_undone,
-                versions: restored.versions,
-                saved_ms: saved_ms[states.last_position],
-            });
-        }
-        let source_ms = self.opened.summary.time_ms;
-        summary.stored_keys = stored_keys.finish(source_ms).map_err(|_| unreadable())?;
-        for (id, reason) in &summary.stored_keys.skipped {
-            summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
-        }
-        Ok(())
-    }
-
-    fn stored_key_requests(
-        &self,
-        entries: &[JournalEntry],
-    ) -> Result<Vec<RestoreStoredKey>, RecoverError> {
-        let mut requests = Vec::new();
-        for states in group_by_key(entries, entry_stored_key) {
-            let saved = states.entries.iter().map(|it| SavedStoredKey::decrypt(it, self.keyring));
-            let saved: Result<Vec<_>, _> = saved.collect();
-            requests.push(saved.ok().and_then(RestoreStoredKey::new).ok_or_else(unreadable)?);
-        }
-        Ok(requests)
-    }
-
-    /// The allowed regions after the recovery. `None`: every region.
-    fn regions(&self) -> Result<Option<Vec<String>>, RecoverError> {
-        let Some(placement) = &self.opened.summary.terms.placement else { return Ok(None) };
-        let added = self.options.add_region.as_ref().map(AsRef::<str>::as_ref);
-        Ok(Some(match added.filter(|added| !placement.allows(added)) {
-            Some(added) => placement.with_region(added)?.to_record().regions,
-            None => placement.to_record().regions,
-        }))
-    }
-}
-
-fn unreadable() -> RecoverError {
-    RecoverError::NotInitialized("readable keys")
+fn decrypt_entries<'a>(
+    changes: impl Iterator<Item = &'a SavedChange>,
+    keyring: &Keyring,
+) -> SavedEntries {
+    changes
+        .map(|it| (it.revision, keyring.decrypt_entry(&it.audit).ok().map(|it| it.entry)))
+        .collect()
 }

@@ -49,14 +49,14 @@ impl OldDisk {
         &self.opened.summary
     }
 
-    /// Gives `take` the entries that a domain lacks after a recovery from `point`.
+    /// Gives `take` the entries after the source of the recovery at `point`, each with its log index.
     ///
     /// # Errors
     /// If the disk is not of the group that the recovery has replaced, or its audit log is damaged.
     pub async fn read_lost(
         &self,
         point: &RecoveryPoint,
-        mut take: impl FnMut(&Entry),
+        mut take: impl FnMut(u64, &Entry),
     ) -> Result<Coverage, RecoverError> {
         let SourceSummary { domain_id, last_index, .. } = self.summary();
         if point.domain_id != domain_id {
@@ -90,7 +90,7 @@ impl OldDisk {
     pub async fn read_after(
         &self,
         log_index: u64,
-        take: impl FnMut(&Entry),
+        take: impl FnMut(u64, &Entry),
     ) -> Result<Coverage, RecoverError> {
         let mut has_beginning = false;
         let is_lost = |entry: &ChainEntry| {
@@ -107,7 +107,7 @@ impl OldDisk {
     async fn read(
         &self,
         mut is_wanted: impl FnMut(&ChainEntry) -> bool,
-        mut take: impl FnMut(&Entry),
+        mut take: impl FnMut(u64, &Entry),
     ) -> Result<(), RecoverError> {
         let mut unreadable = None;
         let decrypt = |chain_entry: &ChainEntry| {
@@ -115,7 +115,7 @@ impl OldDisk {
                 return;
             }
             match chain_entry.entry.as_ref().map(|entry| self.keyring.decrypt_entry(entry)) {
-                Some(Ok(decrypted)) => take(&decrypted.entry),
+                Some(Ok(decrypted)) => take(chain_entry.log_index, &decrypted.entry),
                 _ => unreadable = unreadable.or(Some(chain_entry.index)),
             }
         };

@@ -122,18 +122,19 @@ impl Promotion {
         &self.opened.summary
     }
 
-    /// Reads the key versions that the standby lacks from the key journal. The promotion adds those
+    /// Reads the changes and keys that the standby lacks from the key journal. The promotion adds those
     /// of the last call.
     ///
     /// # Errors
     /// See [`read_saved_keys`](super::read_saved_keys).
     pub async fn read_saved_keys(
         &mut self,
-        repository: &Repository,
+        repositories: &[&Repository],
         operator_shares: &[Zeroizing<String>],
         options: &JournalOptions,
     ) -> Result<Arc<SavedKeys>, RecoverError> {
-        let saved = collect_saved_keys(&self.opened, repository, operator_shares, options).await?;
+        let saved =
+            collect_saved_keys(&self.opened, repositories, operator_shares, options).await?;
         Ok(Arc::clone(self.target.options.saved_keys.insert(Arc::new(saved))))
     }
 

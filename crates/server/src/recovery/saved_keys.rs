@@ -4,25 +4,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_backup::JournalProblem;
 use conclave_kms::journal::{JournalMode, StoredKeySummary};
+use conclave_proto::audit::Entry;
 use conclave_proto::record::StagedKeys;
+use conclave_proto::seal::RejectedRange;
 use conclave_replica::recovery::RecoveryError;
+use conclave_store::Revision;
 
 use crate::recovery::error::RecoverError;
-use crate::recovery::source::SourceSummary;
+use crate::recovery::source::{OpenedSource, SourceSummary};
 
-/// The verified key versions that one source lacks.
+/// The verified changes and keys that one source lacks.
 #[derive(Debug)]
 pub struct SavedKeys {
     pub(super) source: SourceSummary,
-    /// `None` if no object is newer than the source.
+    /// The source after the replay. `None` if the domain has no journal.
+    pub(super) replayed: Option<OpenedSource>,
+    pub(super) rejected: Vec<RejectedRange>,
+    /// `None` if the recovered node has nothing to add.
     pub(super) staged: Option<StagedKeys>,
     pub(super) summary: JournalSummary,
 }
 
 /// The statement for the operators.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct JournalSummary {
-    /// The mode in the source, which the recovered domain keeps.
+    /// `None` without continuous backup.
+    pub replay: Option<ReplaySummary>,
+    /// The saved changes that are not replayed.
+    pub left_out: SavedEntries,
+    /// Whether a gap, a later history or the time limit brings a client hold.
+    pub holds_clients: bool,
+    /// The time of the source, if that is after the time limit. Nothing can take its changes out.
+    pub late_source_ms: Option<u64>,
+    /// Whether an earlier recovery has rejected changes, whose keys nobody has imported.
+    pub has_rejected: bool,
+    /// The newest backup of a later history than the source's, with its location.
+    pub later_history: Option<String>,
+    /// The configured location, if it has no backup of the domain.
+    pub empty_location: Option<String>,
+    /// The repositories that were read.
+    pub locations: Vec<String>,
+    /// The mode that the recovered domain keeps.
     pub mode: JournalMode,
     /// The keys that come back or gain versions, the newest last.
     pub keys: Vec<KeySummary>,
@@ -36,7 +58,7 @@ pub struct JournalSummary {
     pub skipped: Vec<SkippedKey>,
     /// The objects that cannot be used.
     pub problems: Vec<JournalProblem>,
-    /// Why the objects could not be listed.
+    /// Why a repository could not be read.
     pub listing_error: Option<String>,
     /// Where the source's nodes kept the journal, if the given repository is neither that one nor a copy.
     pub unread_location: Option<String>,
@@ -50,6 +72,24 @@ pub struct JournalSummary {
     pub raised_level: Option<u32>,
 }
 
+/// The audit entries of saved changes. `None` for an entry under an unknown key.
+pub type SavedEntries = BTreeMap<Revision, Option<Entry>>;
+
+/// How far the saved changes have continued the source.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ReplaySummary {
+    /// The recovered domain has every change up to this Raft log index.
+    pub log_index: u64,
+    /// The cluster time of the recovered records.
+    pub time_ms: u64,
+    /// The replayed changes.
+    pub changes: SavedEntries,
+    /// The last log entries of a disk, which are dropped because the lost group has replaced them.
+    pub replaced_entries: u64,
+    /// Why later changes of the same history cannot be replayed.
+    pub gap: Option<String>,
+}
+
 /// A key that gains material.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySummary {
@@ -57,6 +97,8 @@ pub struct KeySummary {
     pub key_id: String,
     /// Whether the source lacks the whole key.
     pub is_new: bool,
+    /// Whether the key comes back as it was, and not by salvage.
+    pub is_replayed: bool,
     /// Whether the key comes back disabled.
     pub is_disabled: bool,
     /// Whether the key cannot rotate by itself, and so does not encrypt with its newest version.
@@ -82,17 +124,13 @@ impl SavedKeys {
         &self.summary
     }
 
-    /// The content of the file in the new data directory.
-    ///
-    /// # Errors
-    /// If the keys were selected and encrypted for another state of the source.
-    pub(super) fn staged_for(
-        &self,
-        source: &SourceSummary,
-    ) -> Result<Option<&StagedKeys>, RecoverError> {
-        match self.source == *source {
-            true => Ok(self.staged.as_ref()),
-            false => Err(RecoveryError::Changed.into()),
-        }
+    /// The source as the recovery continues it, after the replay.
+    pub fn recovered(&self) -> &SourceSummary {
+        self.replayed.as_ref().map_or(&self.source, |replayed| &replayed.summary)
+    }
+
+    /// Fails if the changes and keys were selected for another state of the source.
+    pub(super) fn check_source(&self, source: &SourceSummary) -> Result<(), RecoverError> {
+        if self.source == *source { Ok(()) } else { Err(RecoveryError::Changed.into()) }
     }
 }

@@ -4,6 +4,7 @@
 //! of the surviving disks, and pass the chosen summary to `begin`.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::fs::File;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -262,7 +263,43 @@ pub(super) struct OpenedSource {
     pub(super) shares: BTreeSet<u8>,
 }
 
+impl fmt::Debug for OpenedSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.summary.fmt(f)
+    }
+}
+
 impl OpenedSource {
+    /// Reads the source again, with the blobs of the keys, and without the log entries from `end` on.
+    pub(super) async fn with_keys(
+        &self,
+        end: u64,
+        shares: &[Zeroizing<String>],
+    ) -> Result<Self, RecoverError> {
+        let is_kept = |kind| !matches!(kind, Kind::Grant | Kind::KeyPolicy | Kind::Alias);
+        let contents = recovery::read_before(&self.locked.source, end, is_kept).await?;
+        if !contents.has_files_of(&self.contents) {
+            return Err(recovery::RecoveryError::Changed.into());
+        }
+        self.with_contents(contents, shares)
+    }
+
+    /// The same source at another, authentic state. The result holds no lock.
+    pub(super) fn with_contents(
+        &self,
+        contents: SourceContents,
+        shares: &[Zeroizing<String>],
+    ) -> Result<Self, RecoverError> {
+        let LockedSource { ref source, raft_id, .. } = self.locked;
+        let locked = LockedSource { source: source.clone(), raft_id, dir: None, _lock: None };
+        let mut opened = locked.authenticate(contents, shares)?;
+        // The disk may have proved only some of its root keys.
+        if opened.summary.operator_record == self.summary.operator_record {
+            opened.roots.retain(|(epoch, _)| self.roots.iter().any(|(own, _)| own == epoch));
+        }
+        Ok(opened)
+    }
+
     pub(super) fn keyring(&self) -> Result<Keyring, RecoverError> {
         let roots = self.roots.iter().rev();
         let mut keyrings = roots.map(|(_, root)| Keyring::open(root, &self.contents.keys));

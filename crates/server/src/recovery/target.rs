@@ -24,7 +24,7 @@ pub struct RecoveryOptions {
     pub add_region: Option<RegionName>,
     /// The domain gives up [`SourceSummary::lost_audit`].
     pub accept_audit_loss: bool,
-    /// The key versions that the key journal adds to the source.
+    /// The changes and keys that the key journal adds to the source.
     pub saved_keys: Option<Arc<SavedKeys>>,
 }
 
@@ -139,7 +139,9 @@ impl Target {
             return Err(RecoverError::OtherCluster { origin: summary.origin.clone(), cluster });
         }
         self.options.check_audit_loss(summary)?;
-        self.check_terms(&summary.terms)
+        self.check_terms(
+            &self.options.saved_keys.as_ref().map_or(summary, |it| it.recovered()).terms,
+        )
     }
 
     /// Checks an added region against the residency rules, which only the root key decrypts.

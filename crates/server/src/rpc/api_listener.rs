@@ -39,6 +39,7 @@ use tonic::{Code, Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::{Layer, Service, ServiceExt};
 
+use crate::backup::journal::import::IMPORT_BYTES_MAX;
 use crate::certificates::check::{is_refused_client, note_expired};
 use crate::certificates::gate::{admit_call, guard_stream};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
@@ -214,7 +215,7 @@ fn api_router(node: &Arc<Node>, service: Arc<NodeService>) -> Router {
     Routes::new(gate.layer(agent.max_decoding_message_size(2 * REQUEST_BYTES_MAX)))
         .add_service(gate.layer(cluster.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
-        .add_service(gate.layer(backup.max_decoding_message_size(REQUEST_BYTES_MAX)))
+        .add_service(gate.layer(backup.max_decoding_message_size(IMPORT_BYTES_MAX)))
         .add_service(gate.layer(drills.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(standby.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(InterceptorLayer::new(link_interceptor).layer(links))

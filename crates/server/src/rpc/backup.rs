@@ -6,20 +6,22 @@ use std::time::Instant;
 use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_api::grpc::metadata::client_of;
+use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::backup_server::Backup;
 use conclave_proto::v1::{
-    CreateBackupRequest, CreateBackupResponse, ReadSegmentRequest, ReadSegmentResponse,
-    RecordBackupRequest, RecordBackupResponse,
+    CreateBackupRequest, CreateBackupResponse, ImportKeysRequest, ImportKeysResponse,
+    ReadSegmentRequest, ReadSegmentResponse, RecordBackupRequest, RecordBackupResponse,
 };
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::procedure_call::{Gate, ProcedureCall, Quorum};
+use super::procedure_call::{Gate, ProcedureCall, Quorum, respond_when_saved};
 use crate::admin::procedure::AdminProcedure;
+use crate::backup::journal::import::import_keys;
 use crate::backup::record::{ListUpdate, add_backup};
 use crate::backup::source::{CHUNK_BYTES, segment_file, stream_backup};
 use crate::execute::commit::COMMIT_TIMEOUT;
@@ -75,7 +77,7 @@ impl Backup for BackupApi {
     ) -> Result<Response<Self::CreateStream>, Status> {
         let BackupRead { hosted, log_index, turn } =
             self.authorize_read(caller(&request)?, &[Step::Begin.to_parameter()]).await?;
-        let responses = stream_backup(hosted, log_index).map(move |chunk| {
+        let responses = stream_backup(hosted, log_index, false).map(move |chunk| {
             let _held = &turn;
             Ok(CreateBackupResponse { chunk: Some(chunk?) })
         });
@@ -110,6 +112,19 @@ impl Backup for BackupApi {
         })
         .await?;
         Ok(Response::new(RecordBackupResponse {}))
+    }
+
+    async fn import_keys(
+        &self,
+        request: Request<ImportKeysRequest>,
+    ) -> Result<Response<ImportKeysResponse>, Status> {
+        let call =
+            ProcedureCall::accept(&self.0, caller(&request)?, Quorum::Required, Gate::Enter)?
+                .audited_as(AuditAction::RestoreKey);
+        let imported = call.run_to_completion(AdminAction::CreateBackup, |procedure| {
+            Box::pin(import_keys(procedure, request.into_inner()))
+        });
+        Ok(respond_when_saved(&self.0, imported.await?).await)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::codec::{from_message, into_message};
 use conclave_api::error::{ErrorKind, RequestError, invalid, precondition};
-use conclave_api::grpc::metadata::{client_of, put_revision};
+use conclave_api::grpc::metadata::{client_of, put_outcome};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::{Secret, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
@@ -33,7 +33,7 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
-use super::procedure_call::{Gate, ProcedureCall, Quorum, run_to_completion};
+use super::procedure_call::{Gate, ProcedureCall, Quorum, respond_when_saved, run_to_completion};
 use super::route_scope::FurtherAccount;
 use crate::admin::change_seal::approve_seal;
 use crate::admin::client_hold::admit_clients;
@@ -228,7 +228,7 @@ impl Cluster for ClusterApi {
         let changed = call.run_to_completion(AdminAction::AddNodes, |procedure| {
             Box::pin(set_region(procedure, request.into_inner()))
         });
-        Ok(Response::new(changed.await?))
+        Ok(respond_when_saved(&self.0, changed.await?).await)
     }
 
     async fn set_placement(
@@ -239,7 +239,7 @@ impl Cluster for ClusterApi {
         let changed = call.run_to_completion(AdminAction::AddNodes, |procedure| {
             Box::pin(set_placement(procedure, request.into_inner()))
         });
-        Ok(Response::new(changed.await?))
+        Ok(respond_when_saved(&self.0, changed.await?).await)
     }
 
     async fn prove_share(
@@ -284,7 +284,7 @@ impl Cluster for ClusterApi {
         })
         .await?;
         let nodes = cluster_status(&self.0, false).await.nodes;
-        Ok(Response::new(AddNodesResponse { nodes }))
+        Ok(respond_when_saved(&self.0, AddNodesResponse { nodes }).await)
     }
 
     async fn remove_node(
@@ -296,7 +296,7 @@ impl Cluster for ClusterApi {
             Box::pin(async move { remove_node(procedure, request.get_ref()).await })
         })
         .await?;
-        Ok(Response::new(RemoveNodeResponse {}))
+        Ok(respond_when_saved(&self.0, RemoveNodeResponse {}).await)
     }
 
     async fn rotate_root(
@@ -307,7 +307,7 @@ impl Cluster for ClusterApi {
         let rotated = call.run_to_completion(AdminAction::RotateRoot, |procedure| {
             Box::pin(rotate_root(procedure))
         });
-        Ok(Response::new(rotated.await?))
+        Ok(respond_when_saved(&self.0, rotated.await?).await)
     }
 
     async fn prepare_operator_shares(
@@ -350,7 +350,7 @@ impl Cluster for ClusterApi {
         };
         let (method, request) = (Method::CommitOperatorShares, request.get_ref());
         let encrypted = self.serve_encrypted(method, &request.encrypted, commit).await?;
-        Ok(Response::new(CommitOperatorSharesResponse { encrypted }))
+        Ok(respond_when_saved(&self.0, CommitOperatorSharesResponse { encrypted }).await)
     }
 
     async fn recover(
@@ -370,7 +370,7 @@ impl Cluster for ClusterApi {
         let call = self.accept(&request, Gate::Bypass)?.audited_as(AuditAction::AdmitClients);
         let admitted =
             call.run(AdminAction::UndrainNode, |procedure| Box::pin(admit_clients(procedure)));
-        Ok(Response::new(admitted.await?))
+        Ok(respond_when_saved(&self.0, admitted.await?).await)
     }
 
     async fn exclude_node(
@@ -383,7 +383,7 @@ impl Cluster for ClusterApi {
             Box::pin(async move { exclude_node(procedure, &name).await })
         })
         .await?;
-        Ok(Response::new(ExcludeNodeResponse {}))
+        Ok(respond_when_saved(&self.0, ExcludeNodeResponse {}).await)
     }
 
     async fn raise_feature_level(
@@ -399,7 +399,7 @@ impl Cluster for ClusterApi {
             return Ok(Response::new(changes.await?));
         }
         call.run(action, move |procedure| Box::pin(raise_feature_level(procedure, level))).await?;
-        Ok(Response::new(RaiseFeatureLevelResponse::default()))
+        Ok(respond_when_saved(&self.0, RaiseFeatureLevelResponse::default()).await)
     }
 
     async fn drain_node(
@@ -426,7 +426,12 @@ impl Cluster for ClusterApi {
         let caller = caller_of(&client_of(&request)?, &meta);
         let executed = give_role(&self.0, &caller, request.into_inner()).await?;
         let mut response = Response::new(GiveRoleResponse {});
-        put_revision(response.metadata_mut(), &executed.domain, executed.revision);
+        put_outcome(
+            response.metadata_mut(),
+            &executed.domain,
+            executed.revision,
+            executed.is_unsaved,
+        );
         Ok(response)
     }
 
@@ -440,7 +445,12 @@ impl Cluster for ClusterApi {
         let executed =
             execute_request(&self.0, &caller_of(&connection, &meta), meta.age, request).await?;
         let mut response = Response::new(into_message(executed.response)?);
-        put_revision(response.metadata_mut(), &executed.domain, executed.revision);
+        put_outcome(
+            response.metadata_mut(),
+            &executed.domain,
+            executed.revision,
+            executed.is_unsaved,
+        );
         Ok(response)
     }
 }

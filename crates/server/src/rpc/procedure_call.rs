@@ -15,6 +15,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Response;
 
 use crate::admin::procedure::AdminProcedure;
+use crate::execute::follow_up::wait_until_all_saved;
 use crate::node::Node;
 use crate::node::domain_host::DomainHost;
 
@@ -105,6 +106,17 @@ impl ProcedureCall {
         put_revision(response.metadata_mut(), &self.host.hosted.domain_name(), revision);
         response
     }
+}
+
+/// The response to a procedure that has changed records. It may wait for the key journal, and says if
+/// that was in vain.
+pub(super) async fn respond_when_saved<T>(node: &Node, message: T) -> Response<T> {
+    let mut response = Response::new(message);
+    if let Ok(hosted) = node.require_hosted() {
+        let is_unsaved = !wait_until_all_saved(node, &hosted).await;
+        conclave_aws::put_unsaved(response.metadata_mut().as_mut(), is_unsaved);
+    }
+    response
 }
 
 /// Runs `work` in its own task, so a disconnect of the caller cannot stop it halfway.

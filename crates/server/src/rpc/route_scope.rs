@@ -109,7 +109,9 @@ fn find_scope(path: &str) -> Option<RouteScope> {
         "Cluster/RotateDomainKey" => audited(A::RotateDomainKey),
         "Audit/Export" => audited(A::ExportAudit),
         "Audit/Archive" => audited(A::ArchiveAudit),
-        "Backup/Create" | "Backup/ReadSegment" | "Backup/Record" => audited(A::CreateBackup),
+        "Backup/Create" | "Backup/ReadSegment" | "Backup/Record" | "Backup/ImportKeys" => {
+            audited(A::CreateBackup)
+        }
         "Drills/StartDrill"
         | "Drills/StartRestoreDrill"
         | "Drills/AbortDrill"

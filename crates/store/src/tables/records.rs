@@ -12,7 +12,7 @@ use conclave_crypto::sha256;
 use crate::tables::child_sets::ChildSets;
 use crate::tables::merkle::{IdRange, MerkleTree};
 use crate::tables::uses::{LastUse, LastUses};
-use crate::{BlobDigest, Kind, RecordId};
+use crate::{BlobDigest, Kind, RecordId, Saving};
 
 const STATE_TAG: &[u8] = b"conclave/store/state/v2";
 
@@ -22,6 +22,8 @@ pub(crate) struct Records {
     child_sets: ChildSets,
     uses: LastUses,
     tree: MerkleTree,
+    /// See [`State::checksum`](crate::State::checksum).
+    checksum: u64,
     /// Not replicated; see [`State::key_writes`](crate::State::key_writes).
     key_writes: u64,
     /// Not replicated either.
@@ -35,6 +37,7 @@ impl Default for Records {
             child_sets: ChildSets::default(),
             uses: LastUses::default(),
             tree: MerkleTree::new("conclave/store/bucket/v1", "conclave/store/state/v1"),
+            checksum: 0,
             key_writes: 0,
             audit_key_writes: 0,
         }
@@ -76,19 +79,38 @@ impl Records {
     /// Creates or updates a record. If `parent` is `None`, the record keeps its current parent.
     pub(crate) fn put(&mut self, id: RecordId, digest: BlobDigest, parent: Option<RecordId>) {
         self.count_write(&id);
-        self.digests.insert(id, digest);
+        if let Some(old) = self.digests.insert(id, digest) {
+            self.toggle_checksum(&id, &old);
+        }
         self.tree.mark_dirty(&id);
         if let Some(parent) = parent {
             self.child_sets.put(id, parent);
         }
+        self.toggle_checksum(&id, &digest);
     }
 
     pub(crate) fn delete(&mut self, id: &RecordId) {
         self.count_write(id);
-        self.digests.remove(id);
+        if let Some(old) = self.digests.remove(id) {
+            self.toggle_checksum(id, &old);
+        }
         self.tree.mark_dirty(id);
         self.child_sets.remove(id);
         self.uses.remove(id);
+    }
+
+    pub(crate) fn checksum(&self) -> u64 {
+        self.checksum
+    }
+
+    /// Adds a record with its present parent to the checksum, or takes it out again. The input of the
+    /// hash fits into one block.
+    fn toggle_checksum(&mut self, id: &RecordId, digest: &BlobDigest) {
+        if Saving::of(id) == Saving::Always {
+            let parent = self.child_sets.parent(id).map(RecordId::to_bytes).unwrap_or_default();
+            let hash = sha256(&[&id.to_bytes(), &digest.guard().0, &parent]);
+            self.checksum ^= u64::from_be_bytes(std::array::from_fn(|byte| hash[byte]));
+        }
     }
 
     pub(crate) fn key_writes(&self) -> u64 {

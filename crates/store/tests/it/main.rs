@@ -10,4 +10,5 @@ mod golden;
 mod model;
 mod public;
 mod reference;
+mod replay;
 mod snapshot;

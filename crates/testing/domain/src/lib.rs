@@ -291,6 +291,11 @@ impl DomainState {
         if matches!(reply, Ok(Response::ManagedKeyCreated(_))) {
             return self.execute(caller, request);
         }
-        Ok(ExecutedRequest { response: reply?, domain: NAME.to_owned(), revision })
+        Ok(ExecutedRequest {
+            response: reply?,
+            domain: NAME.to_owned(),
+            revision,
+            is_unsaved: false,
+        })
     }
 }

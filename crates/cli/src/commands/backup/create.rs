@@ -36,7 +36,7 @@ pub(crate) struct CreateArgs {
 }
 
 pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
-    let source = RemoteSource { client: app.client_without_request_id()?, has_begun: false.into() };
+    let source = RemoteSource::new(app.client_without_request_id()?);
     let domain = require_domain(app)?;
     let repository = Repository::open_or_create(&args.to)?;
     let created = app.wait("writing the backup", repository.create(&source, domain)).await;
@@ -119,10 +119,16 @@ async fn prune(
 }
 
 /// The nodes of the cluster, through the gRPC API.
-struct RemoteSource {
+pub(super) struct RemoteSource {
     client: Client,
     /// Whether the audit log has the beginning of the backup.
     has_begun: AtomicBool,
+}
+
+impl RemoteSource {
+    pub(super) fn new(client: Client) -> Self {
+        Self { client, has_begun: false.into() }
+    }
 }
 
 impl BackupSource for RemoteSource {

@@ -1,11 +1,12 @@
-//! `conclave backup journal`: sets and shows the mode of the *key journal*, which copies each new
-//! key version into the backup repository.
+//! `conclave backup journal`: sets and shows the mode of the *key journal*, which copies each
+//! change into the backup repository.
 
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use conclave_analysis::health::journal::{self, is_on};
+use conclave_analysis::health::restart_readiness::{self, describe_restorable};
 use conclave_client::Client;
 use conclave_kms::journal::JournalMode;
 use conclave_proto::v1::{
@@ -38,7 +39,7 @@ pub(crate) enum JournalCommand {
         #[arg(long)]
         adopt: bool,
     },
-    /// Show the mode, the keys that are not saved yet, and any problem.
+    /// Show the mode, what is not saved yet, and any problem.
     Status,
 }
 
@@ -51,9 +52,9 @@ pub(super) async fn run(app: &App, command: JournalCommand) -> Result<(), CliErr
 
 fn describe_mode(mode: JournalMode) -> PossibleValue {
     PossibleValue::new(mode.name()).help(match mode {
-        JournalMode::Off => "A restore loses the key versions that are newer than the backup",
-        JournalMode::Follow => "Save each new key version within seconds. Nothing waits",
-        JournalMode::Require => "Also keep a new key version unusable until it is saved",
+        JournalMode::Off => "A restore loses the keys and changes that are newer than the backup",
+        JournalMode::Follow => "Save each change within seconds. Nothing waits",
+        JournalMode::Require => "Also keep a new key version unusable until it is saved. Other changes take effect at once, and their responses wait for up to 5 s",
     })
 }
 
@@ -195,9 +196,14 @@ async fn show_status(app: &App) -> Result<(), CliError> {
     let problems = journal::find_problems(&status, now_ms());
     let mut json = journal::to_json(state);
     json["problems"] = json!(problems);
+    let readiness = status.restart_readiness.clone().unwrap_or_default();
+    json["restorable_until"] = restart_readiness::to_json(&readiness)["restorable_until"].take();
     app.show(&json, |out| {
         let differs = FindingKind::JournalRepositoryDiffers.code();
         write!(out, "{}", to_text(state, problems.iter().any(|it| it.code == differs)))?;
+        if let Some(until) = describe_restorable(&readiness) {
+            writeln!(out, "restorable until: {until}")?;
+        }
         for problem in &problems {
             writeln!(out, "\n{}\nNext: {}", printable(&problem.message), problem.next_step)?;
         }
@@ -215,6 +221,13 @@ fn to_text(state: &JournalStatus, is_location_wrong: bool) -> String {
         1 => format!("1 key, since {}", utc(state.oldest_waiting_ms)),
         keys => format!("{keys} keys, the oldest since {}", utc(state.oldest_waiting_ms)),
     };
+    if state.waiting_changes > 0 {
+        let JournalStatus { waiting_keys, waiting_changes, oldest_waiting_ms, .. } = state;
+        waiting = format!(
+            "{waiting_changes} changes since {}, with {waiting_keys} keys",
+            utc(*oldest_waiting_ms)
+        );
+    }
     if state.blocked_keys > 0 {
         waiting += &format!("; {} cannot use the new version yet", state.blocked_keys);
     }
@@ -223,7 +236,8 @@ fn to_text(state: &JournalStatus, is_location_wrong: bool) -> String {
             "due; the journal counts only after a scheduled backup, which needs [backup] on the nodes"
         }
         false if is_location_wrong => "was made, but not every node finds it",
-        false => "opens the journal",
+        false if state.continuous => "the journal continues it with every change",
+        false => "opens the journal, which has only keys until `conclave upgrade finalize`",
     };
     let repository = match state.repository.as_str() {
         "" => "none is adopted yet".to_owned(),

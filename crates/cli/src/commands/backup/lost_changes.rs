@@ -1,10 +1,11 @@
 //! The changes that a restore would undo, from the audit entries after the backup.
 //!
-//! The entries come from an export of the audit log, or from a newer backup. Without either, nobody
-//! can know the changes, and the report says so.
+//! The entries come from the key journal, an export of the audit log, or a newer backup. Without any,
+//! nobody can know the changes, and the report says so.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     path::PathBuf,
 };
 
@@ -20,12 +21,16 @@ use conclave_seal::Keyring;
 use conclave_server::recovery::JournalSummary;
 use serde_json::{Value, json};
 
-use crate::{commands::audit::history::HistoryReader, error::CliError, time::utc};
+use crate::{
+    commands::{audit::history::HistoryReader, recover::saved_keys::drop_salvaged},
+    error::CliError,
+    time::utc,
+};
 
 /// The successful changes after a backup.
 ///
-/// An earlier recovery can have split the history. So entries are identified by their chain hash,
-/// and the changes of all histories are listed.
+/// An earlier recovery can have split the history. So entries are identified by their place in the
+/// Raft log, and the changes of all histories are listed.
 pub(super) struct LostChanges {
     /// The number of audit entries in the backup.
     backup_size: u64,
@@ -33,20 +38,30 @@ pub(super) struct LostChanges {
     tips: BTreeMap<Hash, u64>,
     /// The last chain hashes of the newer backups that no source has covered yet.
     pub(super) uncovered: BTreeSet<Hash>,
-    /// The chain hashes of the listed changes.
-    listed: BTreeSet<Hash>,
+    /// The log index and the position of each change that is listed.
+    seen: BTreeSet<(u64, u32)>,
+    /// The log indexes that the replay covers.
+    replayed: RangeInclusive<u64>,
+    /// The cluster time that the replay reaches.
+    replayed_ms: u64,
     changes: ChangeList,
     pub(super) clients: LockedOutClients,
 }
 
 impl LostChanges {
-    pub(super) fn after(backup: &Manifest, newer: &[SignedManifest]) -> Self {
+    pub(super) fn after(
+        backup: &Manifest,
+        newer: &[SignedManifest],
+        journal: &JournalSummary,
+    ) -> Self {
         let checkpoint = &backup.checkpoint;
         Self {
             backup_size: checkpoint.size,
             tips: BTreeMap::from([(checkpoint.head, checkpoint.time_ms)]),
             uncovered: newer.iter().map(|it| it.unauthenticated().checkpoint.head).collect(),
-            listed: BTreeSet::new(),
+            seen: BTreeSet::new(),
+            replayed: backup.log_index..=journal.replay.as_ref().map_or(0, |it| it.log_index),
+            replayed_ms: journal.replay.as_ref().map_or(0, |it| it.time_ms),
             changes: ChangeList::default(),
             clients: LockedOutClients::default(),
         }
@@ -64,6 +79,7 @@ impl LostChanges {
                 self.add(
                     std::mem::replace(&mut before, exported.hash),
                     exported.hash,
+                    (exported.data.log_index, exported.data.position),
                     &exported.entry,
                 );
             }
@@ -71,11 +87,15 @@ impl LostChanges {
     }
 
     /// Takes the entry that leads from the chain hash `before` to `hash`.
-    fn add(&mut self, before: Hash, hash: Hash, entry: &Entry) {
+    fn add(&mut self, before: Hash, hash: Hash, revision: (u64, u32), entry: &Entry) {
         self.tips.remove(&before);
         self.tips.insert(hash, entry.time_ms);
         self.uncovered.remove(&hash);
-        if is_change(entry) && self.listed.insert(hash) {
+        self.list(revision, entry);
+    }
+
+    fn list(&mut self, revision: (u64, u32), entry: &Entry) {
+        if is_change(entry) && !self.replayed.contains(&revision.0) && self.seen.insert(revision) {
             self.changes.add(entry);
             self.clients.add_entry(entry);
         }
@@ -114,7 +134,12 @@ impl LostChanges {
                 let hash = entry.hash.as_slice().try_into().unwrap_or_default();
                 if is_readable && !common.contains(&entry.hash) {
                     match keyring.decrypt_entry(&entry.entry.unwrap_or_default()) {
-                        Ok(decrypted) => self.add(before, hash, &decrypted.entry),
+                        Ok(decrypted) => self.add(
+                            before,
+                            hash,
+                            (entry.log_index, entry.position),
+                            &decrypted.entry,
+                        ),
                         Err(_) => is_readable = false,
                     }
                 }
@@ -131,14 +156,16 @@ impl LostChanges {
         }
     }
 
-    /// Drops the creations, rotations, imports and changes of stored keys that the key journal brings back.
-    pub(super) fn drop_saved(&mut self, journal: &JournalSummary) {
-        self.changes.drop_saved(&journal.change_times_ms);
-        self.changes.drop_saved_stored_keys(&journal.stored_keys.changed_until_ms);
+    /// Takes the saved changes that are not replayed, and drops what the salvage brings back.
+    pub(super) fn add_journal(&mut self, journal: &JournalSummary) {
+        for (revision, entry) in &journal.left_out {
+            entry.iter().for_each(|it| self.list((revision.log_index.0, revision.position), it));
+        }
+        drop_salvaged(&mut self.changes, journal);
     }
 
     fn known_until(&self) -> String {
-        utc(self.tips.values().copied().min().unwrap_or_default())
+        utc(self.tips.values().copied().min().unwrap_or_default().max(self.replayed_ms))
     }
 
     pub(super) fn to_text(&self) -> String {
@@ -152,6 +179,12 @@ impl LostChanges {
         text += &self.clients.to_text();
         if self.tips.len() > 1 {
             text += "\nA recovery has split the history. The list covers all known histories.\n";
+        }
+        if self.replayed_ms > 0 {
+            return format!(
+                "{text}\nIf the key journal has missed or lost a change after {until}, that change is undone \
+                 too. Only a later export of the audit log can show it (--history).\n"
+            );
         }
         format!(
             "{text}\nAll changes after {until} are undone too, and cannot be listed. An export of \

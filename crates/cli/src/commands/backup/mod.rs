@@ -1,9 +1,9 @@
-//! `conclave backup`: creates, lists, verifies and restores backups. Only `create` and `journal`
-//! need a cluster.
+//! `conclave backup`: creates, lists, verifies and restores backups. Only `create`, `journal` and
+//! `import-keys` need a cluster.
 
-mod configured_journal;
 mod create;
 mod histories;
+mod import_keys;
 mod journal;
 mod list;
 mod lost_changes;
@@ -25,9 +25,14 @@ pub(crate) enum BackupCommand {
     Verify(verify::VerifyArgs),
     /// Create the data directory of one empty node from a backup, with k operator shares.
     ///
-    /// Lists the changes that the restore would undo, and asks before writing anything.
+    /// Replays the changes in the key journal, lists those that the restore would undo, and asks before
+    /// writing anything.
     Restore(restore::RestoreArgs),
-    /// Copy each new key version into the backup repository, so that a restore loses no key.
+    /// Add the keys that a restore has left in a repository to the running cluster, with k operator shares.
+    ///
+    /// New keys come back disabled. No existing key changes its state or its name.
+    ImportKeys(import_keys::ImportKeysArgs),
+    /// Copy each change into the backup repository, so that a restore returns the last state.
     #[command(subcommand)]
     Journal(journal::JournalCommand),
 }
@@ -38,6 +43,7 @@ pub(crate) async fn run(app: &App, command: BackupCommand) -> Result<(), CliErro
         BackupCommand::List(args) => list::run(app, &args).await,
         BackupCommand::Verify(args) => verify::run(app, &args).await,
         BackupCommand::Restore(args) => restore::run(app, &args).await,
+        BackupCommand::ImportKeys(args) => import_keys::run(app, &args).await,
         BackupCommand::Journal(command) => journal::run(app, command).await,
     }
 }

@@ -12,12 +12,13 @@ use conclave_backup::{
 };
 use conclave_pki::domain::DomainId;
 use conclave_seal::{operator_share::OperatorShare, pool::PoolError};
-use conclave_server::recovery::{self, DomainTerms, RecoverError, RecoveryInput};
+use conclave_server::recovery::{
+    self, ConfiguredRepository, DomainTerms, JournalSummary, RecoverError, RecoveryInput,
+};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::{
-    configured_journal,
     histories::{describe_split, describe_superseded, with_history},
     lost_changes::LostChanges,
     summary::{to_json, to_text},
@@ -26,12 +27,12 @@ use crate::{
     app::App,
     commands::{
         operator::shares::read_or_prompt,
-        recover::{self, RecoveryFlags, saved_keys},
+        recover::{self, RecoveryFlags, journal_flags::TimeLimit, saved_keys},
     },
     error::CliError,
     output::printable,
     recovery_file,
-    time::{PastTime, now_ms, utc},
+    time::{now_ms, utc},
 };
 
 #[derive(Debug, Args)]
@@ -39,7 +40,7 @@ pub(crate) struct RestoreArgs {
     /// A folder, or s3://BUCKET/PREFIX.
     location: Location,
     /// The id of the backup. The default is the newest backup of the latest history; each recovery,
-    /// restore or promotion begins a history.
+    /// restore or promotion begins a history. The key journal continues any backup, so use --until to go back.
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// The configuration of the new node. The command creates the configured data_dir.
@@ -53,9 +54,8 @@ pub(crate) struct RestoreArgs {
     /// repeat for incremental exports.
     #[arg(long, value_name = "FILE")]
     history: Vec<PathBuf>,
-    /// Ignore the keys that the key journal has saved after this time, such as the time of a theft.
-    #[arg(long, value_name = "TIME")]
-    keys_until: Option<PastTime>,
+    #[command(flatten)]
+    limit: TimeLimit,
     /// Verify the backup and the shares, list the losses, and stop.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
@@ -72,12 +72,15 @@ const OLD_NODES_WARNING: &str = "\nThe old nodes must never run again: two clust
 two histories. To rehearse a restore, use `conclave drill restore`.\n";
 
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
-    let journal_options = saved_keys::options(args.keys_until, &args.flags.options())?;
+    let mut journal_options = args.limit.options(&args.flags.options())?;
     if let (Some(config), false) = (&args.config, args.dry_run) {
         recovery::check_unused(config)?;
     }
     let repository = Repository::open(&args.location)?;
-    let id = &repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default();
+    let id = &match args.limit.until_ms()?.filter(|_| args.backup.is_none()) {
+        Some(until_ms) => select_before(&repository, until_ms).await?,
+        None => repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default(),
+    };
     let shares = read_or_prompt(app, &args.share_files)?;
     let domain = domain_of(&shares)?;
     let (signed, backup, audit_loss) = app
@@ -105,25 +108,27 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
 
     let source =
         RecoveryInput::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
-    let saved = recovery::read_saved_keys(&source, &repository, &shares, &journal_options);
-    let mut saved = app.wait("reading the key journal", saved).await?;
-    let mut journal_note = None;
-    if let Some(config) = args.config.as_ref().filter(|_| saved.summary().unread_location.is_some())
-    {
-        let read = configured_journal::read(config, (manifest, &source), &shares, &journal_options);
-        match app.wait("reading the configured location", read).await {
-            Ok(Some((keys, note))) => (saved, journal_note) = (keys, Some(note)),
-            Ok(None) => {}
-            Err(error) => {
-                journal_note = Some(format!("The location in [backup] was not read: {error}"))
-            }
-        }
-    }
-    let saved = Arc::new(saved);
+    let configured = match &args.config {
+        Some(config) => ConfiguredRepository::open(config, domain, Some(&args.location)).await?,
+        None => ConfiguredRepository::default(),
+    };
+    journal_options.unread_reason = configured.failure;
+    journal_options.empty_location = configured.empty;
+    let repositories: Vec<_> = [&repository].into_iter().chain(&configured.repository).collect();
+    let saved = recovery::read_saved_keys(&source, &repositories, &shares, &journal_options);
+    let saved = Arc::new(app.wait("reading the key journal", saved).await?);
     options.saved_keys = Some(Arc::clone(&saved));
 
     let mut report = to_text(manifest) + &saved_keys::to_text(saved.summary());
-    report.extend(journal_note.as_deref().map(|note| printable(note) + "\n"));
+    if let Some(configured) = &configured.repository {
+        report += &describe_newer_backup(
+            configured,
+            manifest,
+            backup.last_recovery().time_ms,
+            saved.summary(),
+        )
+        .await;
+    }
     if let Some(loss) = &audit_loss {
         report += &format!(
             "\nWARNING: The domain gives up {}, because {}. Keep your exports, and a copy of this repository.\n",
@@ -162,7 +167,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
             Err(defect) => skip(&other.id, defect),
         }
     }
-    let mut lost = LostChanges::after(manifest, &newer);
+    let mut lost = LostChanges::after(manifest, &newer, saved.summary());
     if !args.history.is_empty() {
         lost.add_history(&args.history, manifest)?;
     }
@@ -176,18 +181,17 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         }
     }
     // The list is advice, and its failure must not stop a restore.
-    let inventory = recovery::read_inventory(&backup, &keyring, manifest.checkpoint.time_ms);
+    let inventory = recovery::read_inventory(&backup, &keyring, &saved);
     match app.wait("reading", inventory).await {
         Ok(inventory) => lost.clients.add_inventory(&inventory, now_ms()),
         Err(error) => report += &format!("\nExpired certificates are not listed: {error}\n"),
     }
     drop(keyring);
-    lost.drop_saved(saved.summary());
+    lost.add_journal(saved.summary());
     report += &lost.to_text();
     let describe = |mut json: Value| {
         json["backup"] = with_history(to_json(manifest), catalog.get(id));
         json["journal"] = saved_keys::to_json(saved.summary());
-        json["journal"]["note"] = json!(journal_note);
         json["lost_audit"] = json!(audit_loss.as_ref().map(audit_loss_json));
         json["undone"] = lost.to_json();
         json
@@ -205,7 +209,48 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let created = recovery::begin(&source, &summary, config, &shares, &options);
     let created = app.wait("creating the data directory", created).await?;
     let json = describe(recover::created_json(&created));
-    app.show(&json, |out| recover::write_next_steps(out, &created, config, &summary))
+    app.show(&json, |out| recover::write_next_steps(out, &created, config))
+}
+
+/// The backup that a restore would have taken at `until_ms`.
+async fn select_before(repository: &Repository, until_ms: u64) -> Result<String, CliError> {
+    let catalog = repository.catalog().await?;
+    let signed = catalog.backups().iter().filter_map(|it| it.manifest.as_ref().ok());
+    let found =
+        signed.map(SignedManifest::unauthenticated).rfind(|it| it.checkpoint.time_ms <= until_ms);
+    found.map(|manifest| manifest.id.clone()).ok_or_else(|| {
+        CliError::NotDone(format!(
+            "{} has no backup from before {}; `conclave backup list` shows how far back you can go",
+            repository.location(),
+            utc(until_ms)
+        ))
+    })
+}
+
+/// Warns of a backup in the configured location that the restore does not reach. The retention there
+/// deletes the objects that all its own backups cover.
+async fn describe_newer_backup(
+    configured: &Repository,
+    backup: &Manifest,
+    recovery_ms: u64,
+    journal: &JournalSummary,
+) -> String {
+    let reached = journal.replay.as_ref().map_or(backup.log_index, |replay| replay.log_index);
+    // The reading of the journal has reported a store that fails.
+    let catalog = configured.catalog().await.unwrap_or_default();
+    let own = catalog.backups().iter().filter(|it| it.recovery_ms == Some(recovery_ms));
+    let newest = own
+        .filter_map(|it| it.manifest.as_ref().ok()?.authenticate(backup.domain).ok())
+        .next_back();
+    match newest
+        .filter(|it| it.log_index > reached && !(1..=reached).contains(&it.last_change_index))
+    {
+        Some(Manifest { id, .. }) => format!(
+            "\nWARNING: {} has the newer backup {id}. Restore that one, unless you want the older state.\n",
+            printable(&configured.location().to_string())
+        ),
+        None => String::new(),
+    }
 }
 
 fn describe_entries(AuditLoss { entries, .. }: &AuditLoss) -> String {

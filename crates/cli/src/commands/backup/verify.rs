@@ -24,7 +24,7 @@ when the older backups are deleted. A restored cluster may lack the keys: back i
 again.";
 const OTHER_OBJECTS_ADVICE: &str = "These objects of the key journal are not of the backups' \
 history, so the cluster may lack their keys, and no new backup helps. To get the keys, put intact \
-copies back, and restore again. To give the keys up, move the objects out of keys/; for a missing \
+copies back, and run `conclave backup import-keys`. To give the keys up, move the objects out of keys/; for a missing \
 object, move the later objects of its history.";
 
 #[derive(Debug, Args)]
@@ -65,6 +65,23 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     }
     let journal = verify_journal(app, &repository, &catalog, &valid, &mut failures);
     let journal = app.wait("verifying", journal).await?;
+    let reach_ms = |backup: &Manifest| {
+        journal.as_ref().map_or(backup.checkpoint.time_ms, |it| it.reach_ms(backup))
+    };
+    let restorable_until = valid.last().map(|newest| utc(reach_ms(newest)));
+    let restorable =
+        restorable_until.as_ref().map(|time| format!("The domain is restorable until {time}."));
+    if let (Some(newest), Some(journal), None) = (valid.last(), &journal, &args.backup) {
+        let history = catalog.get(&newest.id).and_then(|listed| listed.recovery_ms);
+        let reach_ms = journal.reach_ms(newest);
+        let mut own = journal
+            .objects
+            .iter()
+            .filter(|it| it.span.is_some() && Some(it.recovery_ms) == history);
+        failures.extend(own.find(|it| it.time_ms > reach_ms).map(|object| {
+            format!("No valid backup leads to {}, so a restore cannot replay the changes from there on.", object.name)
+        }));
+    }
     if !failures.is_empty() {
         failures.push(match valid.last() {
             Some(newest) => format!("The newest valid backup is {}.", newest.id),
@@ -72,6 +89,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             None => "No valid backup was found. Make a new backup.".to_owned(),
         });
         failures.extend(valid.last().and_then(|newest| describe_superseded(&catalog, &newest.id)));
+        failures.extend(restorable);
         return Err(CliError::Unproven(failures.join("\n")));
     }
     if !args.history.is_empty() {
@@ -89,6 +107,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             "verified": true,
             "backups": backups,
             "signed_before_domain_id": earlier,
+            "restorable_until": restorable_until,
             "journal": journal.as_ref().map(journal_json),
         }),
         |out| {
@@ -111,6 +130,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
                     utc(last_ms)
                 )?;
             }
+            restorable.iter().try_for_each(|line| writeln!(out, "{line}"))?;
             write!(out, "{}", describe_split(&catalog))?;
             match args.history.last() {
                 Some(path) => {
@@ -140,7 +160,7 @@ async fn verify_journal(
         Ok(_) => {
             let backup = repository.download_snapshot(oldest).await?;
             let journal =
-                repository.read_journal(oldest.domain, &backup.journal_coverage()).await?;
+                repository.outline_journal(oldest.domain, &backup.journal_coverage()).await?;
             failures.extend(describe_problems(&journal.problems, backup.last_recovery()));
             Ok(Some(journal))
         }

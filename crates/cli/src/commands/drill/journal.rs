@@ -25,6 +25,7 @@ pub(super) fn require_intact(summary: &JournalSummary) -> Result<(), CliError> {
     let mut problems: Vec<_> = summary.problems.iter().map(ToString::to_string).collect();
     let unlisted = summary.listing_error.as_ref().filter(|_| summary.mode != JournalMode::Off);
     problems.extend(unlisted.map(|error| format!("the key journal was not read: {error}")));
+    problems.extend(summary.replay.as_ref().and_then(|replay| replay.gap.clone()));
     match problems.is_empty() {
         true => Ok(()),
         false => Err(CliError::NotDone(problems.join("; "))),

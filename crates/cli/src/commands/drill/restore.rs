@@ -147,9 +147,11 @@ impl RestoreDrill<'_> {
         let (file, audit) = (backup.snapshot(), backup.audit_dir().to_owned());
         let source = RecoveryInput::Snapshot { file, audit };
         let all = JournalOptions::default();
-        let saved = recovery::read_saved_keys(&source, &repository, &self.shares, &all).await?;
+        let saved = recovery::read_saved_keys(&source, &[&repository], &self.shares, &all).await?;
         require_intact(saved.summary())?;
-        let Some(probe) = self.check_key(backup_ms).await else { return Ok(()) };
+        let restored_ms = saved.summary().replay.as_ref().map_or(backup_ms, |it| it.time_ms);
+        self.report.restorable_until = Some(utc(restored_ms));
+        let Some(probe) = self.check_key(restored_ms).await else { return Ok(()) };
         let (journal_probe, detail) =
             JournalProbe::prepare(self.live, saved.summary(), &self.report.id).await;
         let journal_check = self.report.checks.len();
@@ -223,7 +225,7 @@ impl RestoreDrill<'_> {
         let encrypted = self.encrypt_live(&key_id, backup_ms).await;
         let advice = "give an older key with --key, or make a backup after a failover drill";
         let detail = match &encrypted {
-            Ok(Some(_)) => format!("{key_id} is older than the backup"),
+            Ok(Some(_)) => format!("{key_id} is in the backup or its journal"),
             Ok(None) => format!("{key_id} is not in the backup; {advice}"),
             Err(error) => format!("cannot use {key_id} on the live cluster: {error}"),
         };

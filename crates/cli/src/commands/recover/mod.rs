@@ -8,6 +8,7 @@
 //!    Shamir shares that people hold. The node then decrypts and replaces the root key.
 //! 4. After `begin --hold-clients`, `admit-clients` lets the applications in.
 
+pub(crate) mod journal_flags;
 pub(crate) mod saved_keys;
 
 use std::{
@@ -24,7 +25,7 @@ use conclave_server::recovery::{
 };
 use serde_json::{Value, json};
 
-use self::saved_keys::JournalFlags;
+use self::journal_flags::JournalFlags;
 use crate::{
     app::App,
     commands::operator::{self, OperatorCommand, RecoverArgs, shares::read_or_prompt},
@@ -57,8 +58,8 @@ pub(crate) struct RecoveryFlags {
     /// Add the region of this node's certificate to the allowed regions. The change is audited.
     #[arg(long, value_name = "REGION")]
     add_region: Option<RegionName>,
-    /// Go on although the node had not fetched the whole audit history, or an audit file of the backup
-    /// is unusable. Without this flag, the command names the lost entries. The loss is audited.
+    /// Go on although the node had not fetched the whole audit history, or an audit file is
+    /// unusable. Without this flag, the command stops and names the cause. The loss is audited.
     #[arg(long)]
     accept_audit_loss: bool,
 }
@@ -168,10 +169,11 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     recovery::check_begin(&args.config, &summary, &options)?;
     let shares = read_or_prompt(app, &args.share_files)?;
     summary.check_shares(&shares)?;
-    if let Some(journal) = args.journal.open(&summary, &options).await? {
-        let saved =
-            recovery::read_saved_keys(&source, &journal.repository, &shares, &journal.options);
+    if let Some(journal) = args.journal.open(&args.config, &summary, &options).await? {
+        let repositories = journal.repositories();
+        let saved = recovery::read_saved_keys(&source, &repositories, &shares, &journal.options);
         options.saved_keys = Some(Arc::new(app.wait("reading the key journal", saved).await?));
+        recovery::check_begin(&args.config, &summary, &options)?;
     }
     let journal = options.saved_keys.as_ref().map(|saved| saved.summary());
     app.print_note(&(to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal)));
@@ -183,7 +185,7 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let mut json = created_json(&created);
     json["recovered_from"] = to_json(&summary);
     json["journal"] = json!(journal.map(saved_keys::to_json));
-    app.show(&json, |out| write_next_steps(out, &created, &args.config, &summary))
+    app.show(&json, |out| write_next_steps(out, &created, &args.config))
 }
 
 pub(crate) fn created_json(created: &RecoveredDataDir) -> Value {
@@ -193,6 +195,7 @@ pub(crate) fn created_json(created: &RecoveredDataDir) -> Value {
         "raft_id": created.raft_id,
         "hold_clients": created.holds_clients,
         "added_region": created.added_region,
+        "lost_audit": created.lost_audit.as_ref().map(|it| json!({ "first": it.start, "end": it.end })),
     })
 }
 
@@ -200,9 +203,8 @@ pub(crate) fn write_next_steps(
     out: &mut dyn Write,
     created: &RecoveredDataDir,
     config: &Path,
-    summary: &SourceSummary,
 ) -> io::Result<()> {
-    let SourceSummary { operator_threshold, operator_generation, .. } = summary;
+    let RecoveredDataDir { operator_threshold, operator_generation, .. } = created;
     writeln!(
         out,
         "{} holds the domain now; {} leads it alone.\n\n\
@@ -218,6 +220,9 @@ pub(crate) fn write_next_steps(
     )?;
     if let Some(region) = &created.added_region {
         writeln!(out, "`conclave recover finish` adds {region} to the allowed regions.")?;
+    }
+    if let Some(lost) = &created.lost_audit {
+        writeln!(out, "The domain gives up the audit entries {} to {}.", lost.start, lost.end - 1)?;
     }
     if created.holds_clients {
         writeln!(out, "Only operators get through until `conclave recover admit-clients`.")?;
@@ -281,8 +286,11 @@ fn to_text(summary: &SourceSummary) -> String {
     };
     let lost_audit = describe_lost_audit(summary).map(|text| format!("- {text}"));
     let lost_audit = lost_audit.unwrap_or_default();
-    let unless_saved =
-        if summary.terms.has_journal() { ", unless the key journal adds these keys" } else { "" };
+    let unless_saved = if summary.terms.has_journal() {
+        ". The exception is what the key journal brings back"
+    } else {
+        ""
+    };
     format!(
         "{facts}\nWhat is lost, and what is uncertain:\n\
          - All changes committed after log entry {last_index} ({}) are lost, including created, \

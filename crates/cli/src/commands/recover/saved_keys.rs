@@ -1,83 +1,31 @@
-//! The key journal in a restore, a recovery and a promotion: the flags, and the statement of what
-//! comes back.
+//! The statement of what the key journal brings back in a restore, a recovery, a promotion or an import.
 
-use clap::Args;
-use conclave_backup::{Location, Repository};
+use conclave_analysis::change_list::{ChangeList, needs_review};
 use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
-use conclave_server::recovery::{JournalOptions, JournalSummary, RecoveryOptions, SourceSummary};
+use conclave_server::recovery::{JournalSummary, ReplaySummary, SourceSummary};
 use serde_json::{Value, json};
 
-use crate::error::CliError;
 use crate::output::printable;
-use crate::time::{PastTime, utc};
+use crate::time::utc;
 
 /// The lines of each list in the text. The JSON has all.
 const SHOWN_MAX: usize = 20;
 
-/// The journal for a source that is a disk or a snapshot.
-#[derive(Debug, Args)]
-pub(crate) struct JournalFlags {
-    /// Add the newer keys from the key journal in this backup repository: a directory, or
-    /// s3://BUCKET/PREFIX.
-    #[arg(long, value_name = "LOCATION")]
-    keys_from: Option<Location>,
-    /// Ignore the keys that the key journal has saved after this time, such as the time of a theft.
-    #[arg(long, value_name = "TIME", requires = "keys_from")]
-    keys_until: Option<PastTime>,
-}
-
-/// The repository of `--keys-from`.
-pub(crate) struct JournalSource {
-    pub(crate) repository: Repository,
-    pub(crate) options: JournalOptions,
-}
-
-impl JournalFlags {
-    /// `None` without `--keys-from`.
-    ///
-    /// # Errors
-    /// If the repository cannot be listed, or is not the domain's. Either would look like a journal
-    /// without newer keys.
-    pub(crate) async fn open(
-        &self,
-        source: &SourceSummary,
-        recovery: &RecoveryOptions,
-    ) -> Result<Option<JournalSource>, CliError> {
-        let Some(location) = &self.keys_from else { return Ok(None) };
-        let options = options(self.keys_until, recovery)?;
-        let repository = Repository::open(location)?;
-        let catalog = repository.catalog().await?;
-        let mut manifests = catalog.backups().iter().filter_map(|it| it.manifest.as_ref().ok());
-        let has_backup = manifests.any(|it| it.unauthenticated().domain.0 == source.domain_id);
-        if repository.journal_names().await?.is_empty() && !has_backup {
-            return Err(CliError::NotDone(format!(
-                "{location} has neither a backup of this domain nor a key journal; give the value of `to` in the nodes' section [backup]"
-            )));
-        }
-        Ok(Some(JournalSource { repository, options }))
-    }
-}
-
-pub(crate) fn options(
-    keys_until: Option<PastTime>,
-    recovery: &RecoveryOptions,
-) -> Result<JournalOptions, CliError> {
-    let until_ms = keys_until.map(|time| time.checked_ms("--keys-until")).transpose()?;
-    Ok(JournalOptions { until_ms, add_region: recovery.add_region.clone() })
-}
-
-/// The statement for a disk or a snapshot. `journal` is `None` without `--keys-from`.
+/// The statement for a disk or a snapshot. `journal` is `None` if nothing was read.
 pub(crate) fn describe_for_disk(
     source: &SourceSummary,
     journal: Option<&JournalSummary>,
 ) -> String {
     match journal {
-        Some(journal) => describe(journal),
-        None if source.terms.has_journal() => format!(
-            "\nThe key journal is on. It may have newer keys, which come back only with \
-             --keys-from and the backup repository.\n{}\n",
-            describe_mode(source.terms.journal_mode)
-        ),
+        Some(journal) => match list_left_out(journal).to_text() {
+            lost if lost.is_empty() => describe(journal),
+            lost => format!("{}\nThese saved changes are undone:\n{lost}", describe(journal)),
+        },
+        None if source.terms.has_journal() => {
+            "\nThe key journal is on, and may have later changes. \
+            `conclave recover begin` reads it from the new node's [backup], and from --keys-from.\n"
+                .to_owned()
+        }
         None => String::new(),
     }
 }
@@ -87,57 +35,148 @@ pub(crate) fn to_text(journal: &JournalSummary) -> String {
     if *journal == JournalSummary::default() { String::new() } else { describe(journal) }
 }
 
+/// The statement for `conclave backup import-keys`.
+pub(crate) fn describe_import(journal: &JournalSummary) -> String {
+    let elsewhere = journal.unread_location.as_ref();
+    let journal = &JournalSummary { unread_location: None, ..journal.clone() };
+    let mut lines = Vec::from_iter(elsewhere.map(|it| format!("The cluster keeps its key journal in another repository, {it}, which may have further keys.")));
+    lines.push(format!("To add: {}", describe_gains(journal)));
+    add_list(&mut lines, journal.keys.iter().map(|key| key.key_id.clone()).collect());
+    describe_salvage(&mut lines, journal);
+    describe_faults(&mut lines, journal);
+    join(&lines)
+}
+
 fn describe(journal: &JournalSummary) -> String {
-    let mut lines = vec![format!("journal:  {}", describe_gains(journal))];
-    if journal.keys.iter().any(|key| key.is_disabled) {
-        lines
-            .push("The new keys come back disabled. Check their policies, and enable them.".into());
+    let mut lines = vec![String::new(), format!("journal:  {}", describe_gains(journal))];
+    if let Some(replay) = &journal.replay {
+        describe_replay(&mut lines, replay, &journal.locations);
     }
-    if journal.keys.iter().any(|key| !key.is_rotation_undone) {
-        lines.push("Each of these keys that is symmetric and has generated material also rotates, because restored versions only decrypt.".into());
-    }
-    let undone = journal.keys.iter().filter(|key| key.is_rotation_undone);
-    let undone: Vec<_> = undone.map(|key| key.key_id.clone()).collect();
-    if !undone.is_empty() {
-        lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. Import their material again, or add their links:".into());
-        add_list(&mut lines, undone);
-    }
-    describe_stored_keys(&mut lines, &journal.stored_keys);
-    if !journal.missing_accounts.is_empty() {
-        lines.push("These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:".into());
-        add_list(&mut lines, journal.missing_accounts.iter().cloned().collect());
-    }
+    describe_salvage(&mut lines, journal);
     if journal.ignored_objects > 0 {
         let ignored = count(journal.ignored_objects, "later object");
-        lines.push(format!("--keys-until leaves out {ignored}."));
+        lines.push(format!("The time limit rejects {ignored}. To get their keys, run `conclave backup import-keys` afterwards."));
+    }
+    lines.extend(journal.late_source_ms.map(|source_ms| {
+        format!("WARNING: The backup or the disk is from {}, after the time limit. It keeps all its own changes, and nothing is replayed.", utc(source_ms))
+    }));
+    lines.extend(journal.later_history.iter().map(|backup| {
+        format!("WARNING: The domain was recovered or restored after this source. The changes since then are undone, revocations too, unless you restore backup {backup} instead.")
+    }));
+    lines.extend(journal.empty_location.iter().map(|location| {
+        format!("The location in [backup], {location}, has no backup of this domain. If the old nodes have used it, mount it first, because it may have later changes.")
+    }));
+    if journal.has_rejected {
+        lines.push("The changes that an earlier restore or recovery has rejected stay out.".into());
+    }
+    let unlisted = journal.left_out.values().filter(|entry| entry.is_none()).count();
+    if unlisted > 0 {
+        lines.push(format!(
+            "The journal also has {} under later audit keys, which only a newer backup or an export can list.",
+            count(unlisted, "undone change")
+        ));
     }
     if let Some(level) = journal.raised_level {
         lines.push(format!(
             "These keys need feature level {level}. The domain gets that level, and older versions can never run again."
         ));
     }
-    lines.push(describe_mode(journal.mode));
+    if journal.replay.as_ref().is_none_or(|replay| replay.gap.is_some()) {
+        lines.push(describe_mode(journal.mode));
+    }
+    if journal.holds_clients {
+        lines.push("Clients will be held until `conclave recover admit-clients`.".into());
+    }
+    describe_faults(&mut lines, journal);
+    let mut text = join(&lines);
+    let reviewed = journal.replay.as_ref().map(|it| list_for_review(it).to_text_without_advice());
+    if let Some(reviewed) = reviewed.filter(|it| !it.is_empty()) {
+        text += "\nThe replay repeats these destructions and changes of rights. To stop before one, use --until:\n";
+        text += &reviewed;
+    }
+    text
+}
+
+fn describe_replay(lines: &mut Vec<String>, replay: &ReplaySummary, locations: &[String]) {
+    lines.extend(locations.iter().map(|location| format!("read:     {location}")));
+    let changes = count(replay.changes.len(), "change");
+    lines.push(format!("replay:   {changes}; restorable until {}", utc(replay.time_ms)));
+    if replay.replaced_entries > 0 {
+        lines.push(format!("The journal shows that the last {} log entries of this disk were never committed, so they are dropped.", replay.replaced_entries));
+    }
+    lines.extend(replay.gap.iter().map(|gap| {
+        format!("WARNING: The replay stops early, because {gap}. Later changes are undone, and only their key material is salvaged.")
+    }));
+}
+
+fn list_for_review(replay: &ReplaySummary) -> ChangeList {
+    let mut list = ChangeList::default();
+    replay.changes.values().flatten().filter(|it| needs_review(it)).for_each(|it| list.add(it));
+    list
+}
+
+fn list_left_out(journal: &JournalSummary) -> ChangeList {
+    let mut list = ChangeList::default();
+    journal.left_out.values().flatten().for_each(|entry| list.add(entry));
+    drop_salvaged(&mut list, journal);
+    list
+}
+
+/// Drops the creations, rotations, imports and changes of stored keys that the salvage brings back.
+pub(crate) fn drop_salvaged(list: &mut ChangeList, journal: &JournalSummary) {
+    list.drop_saved(&journal.change_times_ms);
+    list.drop_saved_stored_keys(&journal.stored_keys.changed_until_ms);
+    list.has_importable_keys = journal.ignored_objects > 0;
+}
+
+fn describe_salvage(lines: &mut Vec<String>, journal: &JournalSummary) {
+    let salvaged = || journal.keys.iter().filter(|key| !key.is_replayed);
+    if salvaged().any(|key| key.is_disabled) {
+        lines.push(
+            "Salvaged new keys come back disabled. Check their policies, and enable them.".into(),
+        );
+    }
+    if salvaged().any(|key| !key.is_rotation_undone) {
+        lines.push("Each salvaged key that is symmetric and has generated material also rotates, because restored versions only decrypt.".into());
+    }
+    let undone = salvaged().filter(|key| key.is_rotation_undone);
+    let undone: Vec<_> = undone.map(|key| key.key_id.clone()).collect();
+    if !undone.is_empty() {
+        lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. To encrypt with the newest version, import its material again, or add their links:".into());
+        add_list(lines, undone);
+    }
+    describe_stored_keys(lines, &journal.stored_keys);
+    if !journal.missing_accounts.is_empty() {
+        lines.push("These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:".into());
+        add_list(lines, journal.missing_accounts.iter().cloned().collect());
+    }
+}
+
+fn describe_faults(lines: &mut Vec<String>, journal: &JournalSummary) {
     if let Some(location) = &journal.unread_location {
         lines.push(format!(
-            "WARNING: The nodes kept the key journal in {location}, and this does not look like that repository. If it is not, newer keys are left behind: use that repository or a copy of it, if you can."
+            "WARNING: The nodes kept the key journal in {location}, and that repository was not read. Use it or a copy of it if you can, because later keys are left behind, and later revocations are undone. Afterwards, `conclave backup import-keys` can still add the keys."
         ));
     }
     if journal.was_interrupted {
         lines.push("WARNING: The key journal was off or in another location for a time, and may lack the keys of that time. Only a newer backup has them.".into());
     }
     if let Some(error) = &journal.listing_error {
-        lines.push(format!("WARNING: The key journal was not read, and adds no key: {error}"));
+        lines.push(format!("WARNING: A location of the key journal was not read, and may have later changes and keys: {error}"));
     }
     if !journal.problems.is_empty() {
         lines.push("WARNING: The keys in these objects of the journal may be lost:".into());
-        add_list(&mut lines, journal.problems.iter().map(ToString::to_string).collect());
+        add_list(lines, journal.problems.iter().map(ToString::to_string).collect());
     }
     if !journal.skipped.is_empty() {
         lines.push("WARNING: These keys are skipped, and stay in the journal:".into());
         let skipped = journal.skipped.iter().map(|key| format!("{}: {}", key.key_id, key.reason));
-        add_list(&mut lines, skipped.collect());
+        add_list(lines, skipped.collect());
     }
-    lines.iter().fold("\n".to_owned(), |text, line| text + &printable(line) + "\n")
+}
+
+fn join(lines: &[String]) -> String {
+    lines.iter().fold(String::new(), |text, line| text + &printable(line) + "\n")
 }
 
 fn describe_mode(mode: JournalMode) -> String {
@@ -212,6 +251,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         json!({
             "key_id": key.key_id,
             "new": key.is_new,
+            "replayed": key.is_replayed,
             "disabled": key.is_disabled,
             "rotation_undone": key.is_rotation_undone,
             "versions": key.versions,
@@ -234,8 +274,23 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "maybe_deleted": Vec::from_iter(stored.maybe_deleted.iter().map(ToString::to_string)),
         "unreadable": Vec::from_iter(stored.unreadable.iter().map(ToString::to_string)),
     });
+    let replay = journal.replay.as_ref().map(|replay| {
+        json!({
+            "changes": replay.changes.len(),
+            "log_index": replay.log_index,
+            "restorable_until": utc(replay.time_ms),
+            "replaced_entries": replay.replaced_entries,
+            "gap": replay.gap,
+            "to_review": list_for_review(replay).to_json(),
+        })
+    });
     json!({
         "mode": journal.mode.name(),
+        "locations": journal.locations,
+        "later_history": journal.later_history,
+        "empty_location": journal.empty_location,
+        "replay": replay,
+        "undone": list_left_out(journal).to_json(),
         "new_keys": new_keys(journal),
         "new_versions": new_versions(journal),
         "unread_location": journal.unread_location,
@@ -266,6 +321,7 @@ mod tests {
         let key = |is_new, versions| KeySummary {
             key_id: "a".to_owned(),
             is_new,
+            is_replayed: false,
             is_disabled: is_new,
             is_rotation_undone: false,
             versions,
@@ -291,8 +347,8 @@ mod tests {
         assert_eq!(
             to_text(&journal),
             "\njournal:  1 new key and 6 new versions, the last from 2000-02-29T00:00:00Z\n\
-             The new keys come back disabled. Check their policies, and enable them.\n\
-             Each of these keys that is symmetric and has generated material also rotates, because restored versions only decrypt.\n\
+             Salvaged new keys come back disabled. Check their policies, and enable them.\n\
+             Each salvaged key that is symmetric and has generated material also rotates, because restored versions only decrypt.\n\
              The journal also has 2 new stored keys and 1 changed stored key.\n\
              Two stored keys have had each of these names, and the newer one gets it:\n  \
              disk: 02020202020202020202020202020202, instead of 01010101010101010101010101010101\n\

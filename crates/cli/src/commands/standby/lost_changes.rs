@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_analysis::change_list::ChangeList;
+use conclave_analysis::change_list::{ChangeList, is_change};
 use conclave_analysis::locked_out::LockedOutClients;
 use conclave_proto::record::RecoveryPoint;
 use conclave_proto::v1::StatusRequest;
@@ -36,14 +36,20 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
     let mut changes = ChangeList::default();
     let mut clients = LockedOutClients::default();
     let mut entries = 0_u64;
-    let take = |entry: &_| {
-        entries += 1;
-        changes.add(entry);
-        clients.add_entry(entry);
+    let point = match args.after_index {
+        Some(_) => RecoveryPoint::default(),
+        None => fetch_point(app).await?,
+    };
+    let take = |log_index, entry: &_| {
+        if log_index > point.replayed_index || !is_change(entry) {
+            entries += 1;
+            changes.add(entry);
+            clients.add_entry(entry);
+        }
     };
     let coverage = match args.after_index {
         Some(index) => app.wait("reading", disk.read_after(index, take)).await?,
-        None => app.wait("reading", disk.read_lost(&fetch_point(app).await?, take)).await?,
+        None => app.wait("reading", disk.read_lost(&point, take)).await?,
     };
     let last_write = utc(disk.summary().time_ms);
     let json = json!({
@@ -62,7 +68,7 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
             text => writeln!(out, "Only this disk has these changes:\n{text}{}", clients.to_text())?,
         }
         if disk.summary().terms.has_journal() {
-            writeln!(out, "The list includes the keys and versions that --keys-from has brought back; `conclave audit list --action RestoreKey` names those.")?;
+            writeln!(out, "The list includes the keys and versions that were salvaged from the key journal; `conclave audit list --action RestoreKey` names those.")?;
         }
         writeln!(out, "Lost audit entries, with reads and uses of keys: {entries}")?;
         if let Coverage::AfterIndex(index) | Coverage::Archived(index) = coverage {

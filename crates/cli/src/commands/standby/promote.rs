@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use crate::app::App;
 use crate::commands::operator::shares::read_or_prompt;
-use crate::commands::recover::saved_keys::{self, JournalFlags};
 use crate::commands::recover::{self, RecoveryFlags};
+use crate::commands::recover::{journal_flags::JournalFlags, saved_keys};
 use crate::error::CliError;
 use crate::output::printable;
 use crate::time::utc;
@@ -47,13 +47,14 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
         let members = printable(&summary.members.join(", "));
         return Err(CliError::Usage(format!("{name} is no member; the members are {members}")));
     }
-    let journal = args.journal.open(&summary, &options).await?;
+    let journal = args.journal.open(&args.config, &summary, &options).await?;
     // A person may take minutes to confirm, so the journal and the members are read again afterwards.
     let mut shown = None;
     let mut saved = None;
     let (survey, verdict) = loop {
         if let Some(journal) = &journal {
-            let read = promotion.read_saved_keys(&journal.repository, &shares, &journal.options);
+            let repositories = journal.repositories();
+            let read = promotion.read_saved_keys(&repositories, &shares, &journal.options);
             saved = Some(app.wait("reading the key journal", read).await?);
         }
         let keys = saved_keys::describe_for_disk(&summary, saved.as_ref().map(|it| it.summary()));
@@ -88,7 +89,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
     json["journal"] = json!(saved.map(|saved| saved_keys::to_json(saved.summary())));
     app.show(&json, |out| {
         writeln!(out, "The old files are in {}.", old_files.display())?;
-        recover::write_next_steps(out, &created, &args.config, &summary)
+        recover::write_next_steps(out, &created, &args.config)
     })
 }
 

@@ -51,10 +51,7 @@ impl Disaster {
         site.last_index = site.node_status("n1")["applied_index"].as_u64().unwrap();
         match self {
             Self::Restore => restore(site),
-            Self::Recovery => {
-                let flags = site.keys_from();
-                recover(site, &flags);
-            }
+            Self::Recovery => recover(site, ""),
             Self::Promotion => promote(site),
             Self::StolenNode => {
                 site.cluster.kill("n2");
@@ -91,8 +88,7 @@ fn restore(site: &mut Site) {
 
 fn promote(site: &mut Site) {
     lose_home_region(site);
-    let flags = format!("--switched-off n1,n2 {}", site.keys_from());
-    site.follow_guide(&format!("standby promote --config n3/conclave.toml {flags}"));
+    site.follow_guide("standby promote --config n3/conclave.toml --switched-off n1,n2");
     finish(site);
     site.follow_guide("standby lost-changes --data-dir n1/data");
 }

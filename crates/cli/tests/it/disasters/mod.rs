@@ -30,13 +30,13 @@ macro_rules! test_columns {
             #[test]
             #[ignore = "long: a further fault"]
             fn meets_a_domain_in_use_as_the_table_says() {
-                super::observe_domain_in_use(super::Disaster::$disaster);
+                super::observe_domain_in_use(super::Column::new(super::Disaster::$disaster));
             }
 
             #[test]
             #[ignore = "long: a further fault"]
             fn meets_a_held_domain_as_the_table_says() {
-                super::observe_held_domain(super::Disaster::$disaster);
+                super::observe_held_domain(super::Column::new(super::Disaster::$disaster));
             }
         }
     )*};
@@ -48,6 +48,27 @@ test_columns! {
     promotion: Promotion,
     stolen_node: StolenNode,
     new_shares: NewShares,
+}
+
+/// The rows that no replay can show: they are about the audit entry of a use, a position in the old
+/// audit log, or a domain without a repository.
+const NOT_REPLAYED: [&str; 4] = [
+    "the keys of earlier audit entries",
+    "how far the audit log is shipped",
+    "keys that wait for the key journal",
+    "the last backup, for restart readiness",
+];
+
+#[test]
+#[ignore = "long: a further fault"]
+fn a_restore_replays_the_rows_of_a_domain_in_use() {
+    observe_domain_in_use(Column { is_replayed: true, ..Column::new(Disaster::Restore) });
+}
+
+#[test]
+#[ignore = "long: a further fault"]
+fn a_restore_replays_the_rows_of_a_held_domain() {
+    observe_held_domain(Column { is_replayed: true, ..Column::new(Disaster::Restore) });
 }
 
 /// The rows of records and credentials come from exhaustive matches. A task has only a name.
@@ -69,13 +90,15 @@ fn each_background_task_has_a_row() {
     assert_eq!(started, listed.map(|name| (*name).to_owned()).collect());
 }
 
-fn observe_domain_in_use(disaster: Disaster) {
+fn observe_domain_in_use(mut column: Column) {
     let mut site = Site::in_use();
-    let mut column = Column::new(disaster);
-    column.prepare(&mut site, &[Phase::InUse, Phase::Relinked]);
-    disaster.take_copy(&mut site);
+    column.prepare_and_copy(&mut site, &[Phase::InUse, Phase::Relinked]);
     column.prepare(&mut site, &[Phase::AfterCopy]);
-    disaster.strike(&mut site);
+    // The other disasters undo that the last rows have turned the journal off.
+    if matches!(column.disaster, Disaster::StolenNode | Disaster::NewShares) {
+        site.run("backup journal set follow");
+    }
+    column.disaster.strike(&mut site);
     site.start_other_domain();
     column.judge(&mut site, Phase::InUse);
     column.judge(&mut site, Phase::AfterCopy);
@@ -84,20 +107,18 @@ fn observe_domain_in_use(disaster: Disaster) {
     column.assert_matches_table();
 }
 
-fn observe_held_domain(disaster: Disaster) {
+fn observe_held_domain(mut column: Column) {
     if !faults::ready() {
         return;
     }
-    let mut site = Site::with_hsms_and_a_clock();
+    let mut site = Site::with_hsms_and_a_clock(column.is_replayed);
     Disaster::Recovery.take_copy(&mut site);
     disaster::recover(&mut site, "--hold-clients");
     site.regrow();
     site.said.clear();
 
-    let mut column = Column::new(disaster);
-    column.prepare(&mut site, &[Phase::Later, Phase::Regrown, Phase::Held]);
-    disaster.take_copy(&mut site);
-    disaster.strike(&mut site);
+    column.prepare_and_copy(&mut site, &[Phase::Later, Phase::Regrown, Phase::Held]);
+    column.disaster.strike(&mut site);
     column.judge(&mut site, Phase::Held);
     site.run("recover admit-clients");
     site.regrow();
@@ -110,18 +131,35 @@ fn observe_held_domain(disaster: Disaster) {
 /// The cells of one disaster.
 struct Column {
     disaster: Disaster,
+    /// Whether the backup is older than all rows, so that only the key journal has them.
+    is_replayed: bool,
     prepared: Vec<(Row, Probe)>,
     differences: String,
 }
 
 impl Column {
     fn new(disaster: Disaster) -> Self {
-        Self { disaster, prepared: Vec::new(), differences: String::new() }
+        Self { disaster, is_replayed: false, prepared: Vec::new(), differences: String::new() }
+    }
+
+    fn prepare_and_copy(&mut self, site: &mut Site, phases: &[Phase]) {
+        if !self.is_replayed {
+            self.prepare(site, phases);
+            return self.disaster.take_copy(site);
+        }
+        site.run("backup journal set follow");
+        site.wait_for_journal().unwrap();
+        self.disaster.take_copy(site);
+        self.prepare(site, phases);
+        site.wait_for_journal().unwrap();
     }
 
     fn prepare(&mut self, site: &mut Site, phases: &[Phase]) {
         for phase in phases {
             for row in rows::all().filter(|row| row.phase == *phase) {
+                if self.is_replayed && NOT_REPLAYED.contains(&row.label) {
+                    continue;
+                }
                 let probe = self.survive_panic(row.label, || {
                     // No other column shows that the probe of such a row can succeed.
                     if !row.fates.iter().any(|fate| fate.survives) {

@@ -6,11 +6,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use conclave_faults::Clock;
-use conclave_input::time::DAY_SECS;
+use conclave_input::time::{DAY, DAY_SECS};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::row::require;
+use crate::harness::tls::{Ca, Certificate, channel_ahead};
 use crate::harness::{Cluster, LONG, address, conclave, run};
 
 /// The name of the domain, and that of its linked domain.
@@ -75,9 +76,13 @@ impl Site {
 
     /// A domain whose nodes open by themselves, with a clock that the test moves. The key with the
     /// id in the file `destroyed` is destroyed already.
-    pub(super) fn with_hsms_and_a_clock() -> Self {
-        let sections = "[restart_readiness]\ncheck_share_every = \"2s\"\n";
-        let mut site = Self::start(tempfile::tempdir().unwrap(), sections, "--seal=pkcs11");
+    pub(super) fn with_hsms_and_a_clock(has_repository: bool) -> Self {
+        let storage = tempfile::tempdir().unwrap();
+        let mut sections = "[restart_readiness]\ncheck_share_every = \"2s\"\n".to_owned();
+        if has_repository {
+            sections += &format!("[backup]\nto = {:?}\n", storage.path().join("backups"));
+        }
+        let mut site = Self::start(storage, &sections, "--seal=pkcs11");
         let clock = Clock::create(site.path("clock")).unwrap();
         site.cluster.extend_env(clock.env());
         for id in NODES {
@@ -166,6 +171,18 @@ impl Site {
         found.is_ok()
     }
 
+    /// A channel to `n1` for the principal with all roles. Must be called inside a runtime.
+    pub(super) fn channel(&self) -> tonic::transport::Channel {
+        let pki = self.cluster.pki();
+        let ahead = DAY * u32::try_from(self.days_passed).unwrap();
+        channel_ahead(
+            &self.cluster.node("n1").api,
+            &Certificate::load(&pki, "dev"),
+            &Ca::of(&pki),
+            ahead,
+        )
+    }
+
     pub(super) fn status(&self) -> Value {
         eventually(|| self.cluster.status().ok_or("no status".to_owned())).unwrap()
     }
@@ -177,19 +194,15 @@ impl Site {
         nodes.find(|node| node["id"] == id).cloned().unwrap_or_default()
     }
 
-    /// Waits until the key journal has a backup to extend, and has saved every key.
+    /// Waits until the key journal has a backup to extend, and has saved every change.
     pub(super) fn wait_for_journal(&self) -> Result<(), String> {
         eventually(|| {
+            // A node answers a listing only after it has applied all earlier changes.
+            self.attempt("alias list")?;
             let status = self.status();
             let journal = &status["restart_readiness"]["journal"];
-            require(journal["waiting_keys"] == 0 && journal["awaits_backup"] == false, journal)
+            require(journal["all_saved"] == true, journal)
         })
-    }
-
-    /// The flag with which a recovery or a promotion reads the key journal of a domain in use.
-    pub(super) fn keys_from(&self) -> String {
-        let flag = |_| format!("--keys-from {}", self.storage("backups").display());
-        self.other.as_ref().map(flag).unwrap_or_default()
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

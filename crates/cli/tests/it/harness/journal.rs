@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use conclave_client::{Client, ClientError};
+use conclave_input::time::now_ms;
 use conclave_proto::Exception;
 use conclave_proto::v1;
 use futures::{StreamExt, stream};
@@ -46,6 +47,20 @@ impl Site {
         let dir = tempfile::tempdir().unwrap();
         let location = dir.path().join("backups").display().to_string();
         Self::start(nodes, flags, &[], location, dir)
+    }
+
+    /// With a folder, or with a new prefix in the bucket `CONCLAVE_JOURNAL_BUCKET` of the store on
+    /// loopback that the variables `AWS_*` name.
+    pub fn with_any_repository(nodes: usize) -> Self {
+        let Ok(bucket) = std::env::var("CONCLAVE_JOURNAL_BUCKET") else {
+            return Self::with_folder(nodes, &[]);
+        };
+        assert!(std::env::var("AWS_ENDPOINT_URL_S3").unwrap().starts_with("http://127.0.0.1:"));
+        let variables: Vec<_> =
+            std::env::vars().filter(|(name, _)| name.starts_with("AWS_")).collect();
+        let dir = tempfile::tempdir().unwrap();
+        let location = format!("s3://{bucket}/site{}", dir.path().file_name().unwrap().display());
+        Self::start(nodes, &[], &variables, location, dir)
     }
 
     #[cfg(feature = "s3")]
@@ -207,6 +222,24 @@ impl Site {
         self.start_alone("n1");
         run(&mut self.with_shares("recover finish"));
         report
+    }
+
+    /// Replaces the operator shares, and returns the flags for three of the old ones.
+    pub fn deal(&mut self, name: &str) -> String {
+        let old =
+            [1, 2, 3].map(|it| format!("--share-file={}", self.cluster.share_file(it).display()));
+        let shares = self.path(name);
+        run(self.with_shares("operator deal").arg("--shares-out").arg(&shares));
+        let id = fs::read_to_string(shares.join("domain-id")).unwrap();
+        self.cluster.use_operator_shares((shares, id.trim().to_owned()));
+        old.join(" ")
+    }
+
+    /// A time for `--until`, after all earlier changes and before all later ones.
+    pub fn mark_time(&self) -> String {
+        let next_second_ms = (now_ms() / 1_000 + 1) * 1_000;
+        wait_for("the next second", LONG, || (now_ms() > next_second_ms + 200).then_some(()));
+        conclave_analysis::text::utc(next_second_ms)
     }
 
     /// Starts a node that will be the only member.

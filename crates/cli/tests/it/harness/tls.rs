@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use conclave_input::time::DAY;
+use conclave_input::time::{DAY, unix_time};
 use conclave_pki::domain::{SIGNED_KEY_LEN, encode_proof};
 use conclave_pki::{CertificateAuthority, create_ca};
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots};
@@ -19,7 +19,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::time_provider::TimeProvider;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, RootCertStore, ServerConfig};
 
@@ -235,7 +236,26 @@ pub async fn get(
 
 /// A gRPC channel to the API, with any certificate.
 pub fn channel(address: &str, certificate: &Certificate, ca: &Ca) -> tonic::transport::Channel {
-    channel_with_proof(address, certificate, ca, None)
+    channel_with_proof(address, tls(Some(certificate), ca, b"h2"), None)
+}
+
+/// Like [`channel`], for a node whose clock is `ahead` of the machine's.
+pub fn channel_ahead(
+    address: &str,
+    certificate: &Certificate,
+    ca: &Ca,
+    ahead: Duration,
+) -> tonic::transport::Channel {
+    #[derive(Debug)]
+    struct Ahead(Duration);
+    impl TimeProvider for Ahead {
+        fn current_time(&self) -> Option<UnixTime> {
+            Some(UnixTime::since_unix_epoch(unix_time() + self.0))
+        }
+    }
+    let mut config = tls(Some(certificate), ca, b"h2");
+    Arc::make_mut(&mut config).time_provider = Arc::new(Ahead(ahead));
+    channel_with_proof(address, config, None)
 }
 
 /// A channel to a peer listener, from a node that cannot prove to be open.
@@ -244,7 +264,7 @@ pub fn peer_channel(
     certificate: &Certificate,
     ca: &Ca,
 ) -> tonic::transport::Channel {
-    channel_with_proof(address, certificate, ca, Some(Arc::default()))
+    channel_with_proof(address, tls(Some(certificate), ca, b"h2"), Some(Arc::default()))
 }
 
 /// A channel to a peer listener, from the node `own.0` with a proof of the root keys `own.1`.
@@ -254,16 +274,15 @@ pub fn proving_channel(
     ca: &Ca,
     own: (&'static str, HeldRoots),
 ) -> tonic::transport::Channel {
-    channel_with_proof(address, certificate, ca, Some(Arc::new(own)))
+    channel_with_proof(address, tls(Some(certificate), ca, b"h2"), Some(Arc::new(own)))
 }
 
 fn channel_with_proof(
     address: &str,
-    certificate: &Certificate,
-    ca: &Ca,
+    config: Arc<ClientConfig>,
     own: Option<Arc<(&'static str, HeldRoots)>>,
 ) -> tonic::transport::Channel {
-    let connector = TlsConnector::from(tls(Some(certificate), ca, b"h2"));
+    let connector = TlsConnector::from(config);
     let address = address.to_owned();
     tonic::transport::Endpoint::from_shared(format!("http://{address}"))
         .unwrap()

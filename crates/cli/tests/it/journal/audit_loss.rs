@@ -62,3 +62,42 @@ fn the_entries_after_a_missing_audit_file_are_kept() {
     let (lost, size) = restore_despite(&mut site, |file| fs::remove_file(file).unwrap());
     assert!((SEGMENT_ENTRIES / 2..size).contains(&lost), "{lost} of {size}");
 }
+
+#[test]
+#[ignore = "long: sustained load"]
+fn a_disk_with_a_damaged_audit_file_recovers_its_keys() {
+    let mut site = Site::with_folder(1, &[]);
+    let mut kept = site.create_keys(1);
+    add_large_entries(&site.cluster, &kept[0].key, &["n1"], SEGMENT_ENTRIES);
+    // A backup makes the node write a snapshot, so the Raft log does not bring these entries back.
+    let size =
+        site.call(&format!("backup create --to {}", site.location))["audit_size"].as_u64().unwrap();
+    kept.extend(site.create_keys(1));
+    let node = site.cluster.node("n1").clone();
+    wait_for("the boundaries", LONG, || {
+        let mut dirs = fs::read_dir(node.data_dir.join("domains")).unwrap();
+        dirs.any(|dir| dir.unwrap().path().join("audit-boundaries").exists()).then_some(())
+    });
+    site.kill("n1");
+    let disk = site.path("disk");
+    fs::rename(&node.data_dir, &disk).unwrap();
+    let files = read_tree(&disk).into_keys().filter(|it| it.parent().unwrap().ends_with("audit"));
+    let [older, newer] = Vec::from_iter(files).try_into().unwrap();
+    for (file, expected) in [(older, SEGMENT_ENTRIES / 2..size), (newer, size..size + 1)] {
+        flip_bit(&file);
+        let mut begin = site.with_shares("recover begin --yes");
+        begin.arg("--data-dir").arg(&disk).arg("--config").arg(&node.config);
+        let refusal = String::from_utf8(begin.output().unwrap().stderr).unwrap();
+        assert!(refusal.contains("--accept-audit-loss"), "{refusal}");
+        let end =
+            json(begin.arg("--accept-audit-loss")).unwrap()["lost_audit"]["end"].as_u64().unwrap();
+        assert!(expected.contains(&end), "{end} of {size}");
+        site.start_alone("n1");
+        run(&mut site.with_shares("recover finish"));
+        site.assert_decrypts(&kept);
+        let verified =
+            wait_for("the log", LONG, || json(&mut site.cluster.command("audit verify", &[])).ok());
+        assert_eq!(verified["first"], end);
+        site.destroy();
+    }
+}

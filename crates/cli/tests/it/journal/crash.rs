@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use super::replay::objects;
 use crate::harness::faults::ready;
 use crate::harness::faults::trace::{LOG_WRITES, SyscallFault};
 use crate::harness::files::copy_tree;
@@ -34,9 +35,13 @@ fn a_crash_between_the_recovery_and_its_keys_loses_no_key() {
     let mut site = Site::with_folder(1, &[]);
     let old = site.create_keys(2);
     site.turn_on("follow");
+    // The keys are behind a gap, so the node has to add them.
+    site.call("principal remove key-user");
+    site.wait_until_saved();
     let all = [site.create_keys(6), site.rotate(&old), old].concat();
     site.wait_until_saved();
     site.destroy();
+    fs::remove_file(&objects(&site)[0]).unwrap();
     run(&mut site.restore_command(&[]));
     let restored = site.path("restored");
     fs::rename(&site.cluster.node("n1").data_dir, &restored).unwrap();

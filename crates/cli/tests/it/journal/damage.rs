@@ -7,23 +7,17 @@ use std::path::{Path, PathBuf};
 
 use conclave_proto::Exception;
 
+use super::replay::objects;
 use crate::harness::files::{copy_tree, flip_bit, read_tree};
 use crate::harness::journal::{Ciphertext, Site, group_size};
 use crate::harness::{LONG, json, wait_for};
 
-fn objects(site: &Site) -> BTreeSet<PathBuf> {
-    let dir = Path::new(&site.location).join("keys");
-    if dir.exists() { read_tree(&dir).into_keys().collect() } else { BTreeSet::new() }
-}
-
 /// Creates a key, and returns the object that has saved it.
 fn save_one_key(site: &Site) -> (PathBuf, Vec<Ciphertext>) {
-    let before = objects(site);
+    let before = objects(site).len();
     let created = site.create_keys(1);
     site.wait_until_saved();
-    let new = Vec::from_iter(&objects(site) - &before);
-    assert_eq!(new.len(), 1, "{new:?}");
-    (new[0].clone(), created)
+    (objects(site).remove(before), created)
 }
 
 fn name_of(object: &Path) -> &str {
@@ -96,7 +90,12 @@ fn a_changed_a_foreign_and_a_missing_object_are_named_and_the_other_keys_return(
     std::os::unix::fs::symlink(&copy, &site.location).unwrap();
     let dry_run = format!("backup restore {} --dry-run", site.location);
     assert_named(&json(&mut site.with_shares(&dry_run)).unwrap().to_string());
-    assert_named(&site.restore(&[]).to_string());
+    let report = site.restore(&[]);
+    assert_named(&report.to_string());
+    assert_eq!(report["hold_clients"], true);
+    site.call("recover admit-clients");
+    let (replayed, salvaged) = kept.split_at(group_size());
+    assert_eq!([site.states(replayed), site.states(salvaged)], [["Enabled"], ["Disabled"]]);
     site.assert_decrypts(&kept);
     assert_eq!(site.states(&[under_changed, under_missing].concat()), [Exception::NotFound.name()]);
 
@@ -129,7 +128,7 @@ fn is_damage_reported(site: &Site) -> bool {
 #[test]
 fn damage_is_reported_until_a_new_backup_has_the_keys() {
     let mut site = Site::with_folder(1, &[]);
-    site.turn_on("require");
+    site.turn_on("follow");
     let (lost, mut kept) = save_one_key(&site);
     kept.extend(save_one_key(&site).1);
     site.cluster.kill("n1");
@@ -141,13 +140,22 @@ fn damage_is_reported_until_a_new_backup_has_the_keys() {
     site.cluster.restart("n1");
     site.cluster.unseal("n1");
     wait_for("the finding", LONG, || is_damage_reported(&site).then_some(()));
-    kept.extend(save_one_key(&site).1);
+    let status = wait_for("the broken chain", LONG, || {
+        Some(site.call("backup journal status")).filter(|it| it["all_saved"] == false)
+    });
+    let listed = site.call(&format!("backup list {}", site.location));
+    assert_eq!(
+        status["restorable_until"],
+        listed["backups"].as_array().unwrap().last().unwrap()["time"]
+    );
+    kept.extend(site.create_keys(1));
     let doctor = site.cluster.command("doctor", &[]).output().unwrap();
     let report = String::from_utf8(doctor.stdout).unwrap();
     assert!(!doctor.status.success() && report.contains(name_of(&lost)), "{report}");
 
     fs::remove_file(&audit).unwrap();
     wait_for("the healing", LONG, || (!is_damage_reported(&site)).then_some(()));
+    site.wait_until_saved();
     site.destroy();
     site.restore(&[]);
     site.assert_decrypts(&kept);

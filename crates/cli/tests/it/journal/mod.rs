@@ -1,4 +1,4 @@
-//! P10: with the key journal, a restore loses no saved key version.
+//! P10: with the key journal, a restore returns every saved change.
 //!
 //! `CONCLAVE_JOURNAL_KEYS` sets the number of keys in each group that a test creates. Above 1,000,
 //! a group fills several journal objects.
@@ -8,6 +8,8 @@ mod crash;
 mod damage;
 #[cfg(feature = "s3")]
 mod follow;
+mod going_back;
 mod identity;
 mod promotion;
+mod replay;
 mod stored_keys;

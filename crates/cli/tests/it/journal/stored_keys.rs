@@ -58,20 +58,19 @@ fn no_file_has_a_value_and_a_restore_brings_the_stored_keys_back() {
     assert_eq!(listed("").as_array().unwrap().len(), group_size() + 1);
     assert_eq!(listed(" --destroyed")[0]["stored_key_id"], replaced);
     site.call(&format!("stored-key undelete old --id {replaced} --new-name earlier"));
-    site.call("key enable new");
     let values = site.for_each(&all, async |client, it| read(client, it.parent, &it.id).await);
     assert!(values.iter().eq(all.iter().map(|it| &it.value)), "a value has changed");
     assert_no_file_has(&site, &scanner, "after.jsonl");
 }
 
 /// Gives the site's own principal the actions that no built-in role has.
-fn allow_stored_keys(site: &Site) {
+pub(super) fn allow_stored_keys(site: &Site) {
     let statement = json!({ "Effect": "Allow", "Action": "kms:*StoredKey", "Resource": "*" });
     let policy = site.path("role.json");
     fs::write(&policy, json!({ "Version": "2012-10-17", "Statement": statement }).to_string())
         .unwrap();
     site.call(&format!("role create keeper --policy {}", policy.display()));
-    let roles = ["operator", "key-administrator", "key-user", "auditor", "keeper"];
+    let roles = ["operator", "key-administrator", "key-user", "key-importer", "auditor", "keeper"];
     let mut set_roles = site.cluster.cli_as("operator");
     set_roles.args(["principal", "set-roles", "dev"]);
     run(set_roles.args(roles.iter().flat_map(|role| ["--role", *role])));

@@ -305,8 +305,10 @@ impl Check {
                 || is_read(ConditionKey::TrailingDaysWithoutKeyUsage)
             {
                 let last = txn.reads.unguarded_last_use(key);
-                days_since_use =
-                    last.as_ref().map(|last| txn.now_ms.saturating_sub(last.time.0) / DAY_MS);
+                let created_ms = self.key.as_ref().map_or(0, |(key, _)| key.created_ms);
+                let unknown_ms = txn.reads.uses_unknown_until_ms(created_ms)?;
+                let last_ms = last.map(|last| last.time.0).max(unknown_ms);
+                days_since_use = last_ms.map(|last_ms| txn.now_ms.saturating_sub(last_ms) / DAY_MS);
                 // A further use leaves the value 0 unchanged, and a busy key would fail every guard.
                 if days_since_use != Some(0) {
                     txn.reads.guard_last_use(key, last.as_ref());

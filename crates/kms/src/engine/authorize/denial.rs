@@ -96,7 +96,7 @@ pub(super) fn denied(
     let statement = evaluation.verdict.decided_by.first().map_or("", String::as_str);
     let hint = approval_hint.unwrap_or_else(|| match evaluation.verdict.outcome {
         _ if statement == DELETION_PROTECTION => format!(
-            "because the key was used in the last {} days. Disable the key, and repeat the \
+            "because the key was used in the last {} days, or a restore has lost its uses of that time. Disable the key, and repeat the \
              request when that time has passed",
             subject.settings.info().deletion_protection_days
         ),

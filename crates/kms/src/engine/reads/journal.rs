@@ -1,6 +1,7 @@
 //! Reads of the key journal's records. All are public, so a sealed node has the answers too.
 
 use conclave_crypto::Entropy;
+use conclave_proto::Feature;
 use conclave_proto::record::{self, ConfirmedObject};
 use conclave_store::{ChildSet, Kind, ReadError, RecordId, View, Write, public};
 use prost::Message;
@@ -78,10 +79,27 @@ impl Reads<'_> {
         Ok(self.journal_settings()?.mode)
     }
 
-    /// The name of the last confirmed object, or the empty string.
-    pub(crate) fn confirmed_object(&mut self) -> Result<String, DecideError> {
+    /// Needs no guard, because the feature level never falls.
+    pub(crate) fn has_continuous_backup(&self) -> bool {
+        Feature::ContinuousBackup.is_in(self.view.feature_level())
+    }
+
+    /// Until this time, a key from `created_ms` may have had uses that a recovery has lost.
+    pub(crate) fn uses_unknown_until_ms(
+        &mut self,
+        created_ms: u64,
+    ) -> Result<Option<u64>, DecideError> {
+        if !self.has_continuous_backup() {
+            return Ok(None);
+        }
+        self.guard(public::JOURNAL_RESTORES.id);
+        let restores = public::JOURNAL_RESTORES.read(self.view)?.unwrap_or_default();
+        Ok(Some(restores.uses_unknown_until_ms).filter(|until_ms| created_ms < *until_ms))
+    }
+
+    pub(crate) fn confirmed_object(&mut self) -> Result<ConfirmedObject, DecideError> {
         self.guard(public::JOURNAL_OBJECT.id);
-        Ok(read_confirmed_object(self.view)?.unwrap_or_default().name)
+        Ok(read_confirmed_object(self.view)?.unwrap_or_default())
     }
 
     pub(crate) fn marker(

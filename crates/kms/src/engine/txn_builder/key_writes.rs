@@ -60,7 +60,9 @@ impl TxnBuilder<'_> {
         marked: RecordId,
         blocks_use: bool,
     ) -> Result<(), DecideError> {
-        if self.reads.journal_mode()? == JournalMode::Off {
+        // Continuous backup saves every change, so only material that waits needs a marker.
+        let needs_marker = blocks_use || !self.reads.has_continuous_backup();
+        if !needs_marker || self.reads.journal_mode()? == JournalMode::Off {
             return Ok(());
         }
         let record = marker_record_id(marked);

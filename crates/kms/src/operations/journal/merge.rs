@@ -22,17 +22,25 @@ pub(crate) struct MergedKey {
     pub(crate) has_unfit_material: bool,
     /// Whether the backup's key had all its material.
     was_complete: bool,
+    /// Whether deleted material stays deleted, and expiries stay as they are.
+    only_adds: bool,
 }
 
 impl MergedKey {
     /// Merges `older` and `newest` into `own`, or into a new key with the properties of `newest`.
     /// A key that gets all its material in this way is disabled.
-    pub(crate) fn new(own: Option<&KeyRecord>, older: &[SavedKey], newest: &SavedKey) -> Self {
+    pub(crate) fn new(
+        own: Option<&KeyRecord>,
+        older: &[SavedKey],
+        newest: &SavedKey,
+        only_adds: bool,
+    ) -> Self {
         let mut merged = Self {
             stored: own.map_or_else(|| without_versions(&newest.key), KeyRecord::to_stored),
             added: 0,
             has_unfit_material: false,
             was_complete: own.is_some_and(KeyRecord::has_all_material),
+            only_adds: only_adds && own.is_some(),
         };
         merged.add_key(&newest.key);
         merged.add_pending_import(&newest.key.to_stored());
@@ -109,8 +117,10 @@ impl MergedKey {
             }
             if own.material == saved.material {
                 own.unsaved = false;
-                own.valid_to_ms = own.valid_to_ms.zip(saved.valid_to_ms).map(|(a, b)| a.max(b));
-            } else if own.material.is_empty() && is_genuine() {
+                if !self.only_adds {
+                    own.valid_to_ms = own.valid_to_ms.zip(saved.valid_to_ms).map(|(a, b)| a.max(b));
+                }
+            } else if own.material.is_empty() && (own.awaited || !self.only_adds) && is_genuine() {
                 own.material.clone_from(&saved.material);
                 own.valid_to_ms = saved.valid_to_ms;
                 own.awaited = false;

@@ -1,5 +1,5 @@
-//! ReleaseKeys: ends the wait of unsaved keys, after the operators have lowered the mode. The keys
-//! stay marked, and the repository is not needed.
+//! ReleaseKeys: ends the wait of unsaved keys, after the operators have lowered the mode, or a
+//! recovery has found the keys in the repository. The keys stay marked, and the repository is not needed.
 
 use conclave_proto::record;
 use conclave_store::{RecordId, View};
@@ -13,6 +13,8 @@ use crate::operations::prelude::*;
 #[derive(Debug)]
 struct ReleaseKeys {
     markers: Vec<RecordId>,
+    /// Whether the material is known to be saved, so that the mode does not matter.
+    is_saved: bool,
 }
 
 impl Request {
@@ -33,7 +35,18 @@ impl Request {
             cost += marked.map_or(RELEASE_COST, MarkedRecord::release_cost);
             markers.extend((cost <= COST_PER_TXN_MAX).then_some(record));
         }
-        Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(ReleaseKeys { markers })))))
+        Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(ReleaseKeys {
+            markers,
+            is_saved: false,
+        })))))
+    }
+
+    /// The request that releases the key of `marker`, whose material a recovery has found saved.
+    pub fn release_saved_key(marker: RecordId) -> Self {
+        Self::internal(RequestKind::Scheduled(Box::new(ReleaseKeys {
+            markers: vec![marker],
+            is_saved: true,
+        })))
     }
 }
 
@@ -47,7 +60,7 @@ impl Operation for ReleaseKeys {
 
 impl ReadOperation for ReleaseKeys {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        if txn.reads.journal_mode()? == JournalMode::Require {
+        if !self.is_saved && txn.reads.journal_mode()? == JournalMode::Require {
             return Err(Refusal::Conflict.into());
         }
         let mut released = Vec::new();

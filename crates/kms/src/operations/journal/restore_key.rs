@@ -34,6 +34,7 @@ pub struct RestoreKey {
     older: Vec<SavedKey>,
     /// Gives a missing key its properties, its policy and its aliases.
     newest: SavedKey,
+    only_adds: bool,
 }
 
 /// The backup's key, and the key to write instead. `merged` is `None` for a destroyed key.
@@ -47,7 +48,17 @@ impl RestoreKey {
     /// Takes all saved states of a key, oldest first. `None` unless they are of exactly one key.
     pub fn new(mut saved: Vec<SavedKey>) -> Option<Self> {
         let newest = saved.pop()?;
-        saved.iter().all(|it| it.id() == newest.id()).then_some(Self { older: saved, newest })
+        saved.iter().all(|it| it.id() == newest.id()).then_some(Self {
+            older: saved,
+            newest,
+            only_adds: false,
+        })
+    }
+
+    /// With `only_adds`, material that the domain has deleted stays deleted.
+    #[must_use]
+    pub fn only_adding(self, only_adds: bool) -> Self {
+        Self { only_adds, ..self }
     }
 
     /// The times of the audit entries that have made the saved key and its versions.
@@ -136,7 +147,7 @@ impl RestoreKey {
             }
         }
         let MergedKey { mut stored, added, has_unfit_material, .. } =
-            MergedKey::new(own.as_deref(), &self.older, &self.newest);
+            MergedKey::new(own.as_deref(), &self.older, &self.newest, self.only_adds);
         if own.is_none() && self.service().is_some() && saved.state == KeyState::Enabled {
             stored.set_state(KeyState::Enabled);
         }

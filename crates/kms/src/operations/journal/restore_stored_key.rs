@@ -20,6 +20,7 @@ pub struct RestoreStoredKey {
     /// In the order of their objects.
     older: Vec<StoredKeyRecord>,
     pub(super) last: StoredKeyRecord,
+    pub(super) only_adds: bool,
 }
 
 /// The stored key of the backup, and the record to write instead.
@@ -36,7 +37,13 @@ impl RestoreStoredKey {
     pub fn new(saved: Vec<SavedStoredKey>) -> Option<Self> {
         let mut older: Vec<_> = saved.into_iter().map(|it| it.stored).collect();
         let last = older.pop()?;
-        older.iter().all(|it| it.id == last.id).then_some(Self { older, last })
+        older.iter().all(|it| it.id == last.id).then_some(Self { older, last, only_adds: false })
+    }
+
+    /// With `only_adds`, each stored key of the domain keeps its state, its name and its attributes.
+    #[must_use]
+    pub fn only_adding(self, only_adds: bool) -> Self {
+        Self { only_adds, ..self }
     }
 
     /// Merges without regard to the holder of the name. A repetition changes nothing.
@@ -49,6 +56,10 @@ impl RestoreStoredKey {
         let first = own.as_ref().unwrap_or(&self.last);
         let all = self.older.iter().chain([&self.last]);
         let (saved, others): (Vec<_>, Vec<_>) = all.partition(|it| it.has_value_of(first));
+        let has_other_value = !others.is_empty();
+        if let Some(merged) = own.clone().filter(|_| self.only_adds) {
+            return Ok(MergedStoredKey { own, merged, has_other_value });
+        }
         let states = || [first].into_iter().chain(saved.iter().copied());
         // Of two states from the same time, the later one in the journal counts.
         let mut merged = states().max_by_key(|it| it.dates.changed_ms).unwrap_or(first).clone();
@@ -62,7 +73,6 @@ impl RestoreStoredKey {
             let known_ms = own.as_ref().filter(is_current).map(|own| own.dates.destroyed_ms);
             merged.dates.destroyed_ms = known_ms.unwrap_or(now_ms);
         }
-        let has_other_value = !others.is_empty();
         Ok(MergedStoredKey { own, merged, has_other_value })
     }
 
@@ -115,7 +125,7 @@ impl ReadOperation for RestoreStoredKey {
             return Ok(Response::RestoredStoredKey { effect, has_other_value: false });
         };
         txn.add_resource(txn.key_arn(&parent));
-        settle_name(txn, &mut restore.merged)?;
+        settle_name(txn, &mut restore.merged, self.only_adds)?;
         let effect = restore.effect();
         let MergedStoredKey { own, merged, has_other_value } = restore;
         if effect != RestoreEffect::Unchanged {
@@ -142,11 +152,15 @@ pub(super) fn name_rank(stored: &StoredKeyRecord) -> (u64, StoredKeyId) {
 
 /// Takes the name from its present holder, or from `merged`. The loser keeps its time of change, so
 /// that its own saved state still applies.
-fn settle_name(txn: &mut TxnBuilder<'_>, merged: &mut StoredKeyRecord) -> Result<(), DecideError> {
+fn settle_name(
+    txn: &mut TxnBuilder<'_>,
+    merged: &mut StoredKeyRecord,
+    only_adds: bool,
+) -> Result<(), DecideError> {
     let Some(name) = merged.held_name() else { return Ok(()) };
     let holder = txn.reads.holder_of_name(merged.parent, name)?;
     let Some(holder) = holder.filter(|holder| holder.id != merged.id) else { return Ok(()) };
-    if name_rank(&holder) > name_rank(merged) {
+    if only_adds || name_rank(&holder) > name_rank(merged) {
         merged.name.clear();
         txn.add_parameter("NameKeptBy", holder.id.to_string());
         return Ok(());

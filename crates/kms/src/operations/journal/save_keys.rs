@@ -39,13 +39,14 @@ struct SavedMarker {
 
 #[derive(Debug)]
 struct SaveKeys {
-    object: String,
-    previous: String,
+    object: ConfirmedObject,
+    previous: ConfirmedObject,
     markers: Vec<SavedMarker>,
 }
 
 /// Reads the marked keys after the marker `after`, as they are on the disk. Stops at
-/// [`OBJECT_KEYS_MAX`] keys, or after the key that reaches `bytes_max`.
+/// [`OBJECT_KEYS_MAX`] keys, or after the key that reaches `bytes_max`. Continuous backup has the
+/// records among its changes, and gets only the markers.
 ///
 /// # Errors
 /// [`DecideError`] if a record cannot be read.
@@ -64,6 +65,9 @@ pub fn read_unsaved(
         let Some(marked) = MarkedRecord::of(record, &marker) else { continue };
         let digest = view.guard(&record);
         unsaved.markers.push(SavedMarker { record, marked, digest, blocks_use: marker.blocks_use });
+        if Feature::ContinuousBackup.is_in(view.feature_level()) {
+            continue;
+        }
         for needed in records_to_save(view, marked) {
             if entered.insert(needed)
                 && let Some(entry) = read_entry(view, needed)?
@@ -89,7 +93,11 @@ impl UnsavedKeys {
     /// The requests to commit after `object` was read back. `previous` is the confirmed object that
     /// it names. If another leader has confirmed an object since, the requests are refused with
     /// [`Refusal::Conflict`], because no chain would lead to this object.
-    pub fn save_requests(&self, object: &str, previous: &str) -> Vec<Request> {
+    pub fn save_requests(
+        &self,
+        object: &ConfirmedObject,
+        previous: &ConfirmedObject,
+    ) -> Vec<Request> {
         let mut groups: Vec<Vec<SavedMarker>> = Vec::new();
         let mut room = 0;
         for marker in &self.markers {
@@ -103,9 +111,11 @@ impl UnsavedKeys {
             }
             room -= cost;
         }
+        if groups.is_empty() && object.chain != previous.chain {
+            groups.push(Vec::new());
+        }
         let request = |markers| {
-            let save =
-                SaveKeys { object: object.to_owned(), previous: previous.to_owned(), markers };
+            let save = SaveKeys { object: object.clone(), previous: previous.clone(), markers };
             Request::internal(RequestKind::Scheduled(Box::new(save)))
         };
         groups.into_iter().map(request).collect()
@@ -118,7 +128,10 @@ impl Operation for SaveKeys {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        audit.put_non_empty("Object", &self.object);
+        audit.put_non_empty("Object", &self.object.name);
+        if let Some(chain) = &self.object.chain {
+            audit.put("LogIndex", &chain.log_index.to_string());
+        }
     }
 }
 
@@ -144,13 +157,13 @@ impl ReadOperation for SaveKeys {
 impl SaveKeys {
     fn confirm_object(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         let confirmed = txn.reads.confirmed_object()?;
-        if confirmed == self.object {
+        if confirmed.name == self.object.name && confirmed.chain == self.object.chain {
             return Ok(());
         }
         if confirmed != self.previous {
             return Err(Refusal::Conflict.into());
         }
-        let object = ConfirmedObject { name: self.object.clone(), confirmed_ms: txn.now_ms };
+        let object = ConfirmedObject { confirmed_ms: txn.now_ms, ..self.object.clone() };
         let stored = Backups { journal_object: Some(object), ..Backups::default() };
         txn.write_all(&[Write::put(public::JOURNAL_OBJECT.id, stored.encode_to_vec())]);
         Ok(())

@@ -7,6 +7,7 @@ use conclave_store::{Kind, RecordId, RecordIdError};
 use prost::Message;
 
 use crate::model::key_ref::KeyId;
+use crate::model::key_state::KeyState;
 use crate::model::records::{AliasRecord, KeyPolicyRecord, KeyRecord, RecordError};
 
 /// The decrypted and checked records of a key, at the time of one save.
@@ -78,6 +79,16 @@ impl SavedKey {
     /// The id of the key.
     pub fn id(&self) -> KeyId {
         self.key.id
+    }
+
+    /// The number of versions that have their material.
+    pub fn versions_with_material(&self) -> u32 {
+        self.key.to_stored().all_versions().filter(|it| !it.material.is_empty()).count() as u32
+    }
+
+    /// Whether the key was disabled.
+    pub fn is_disabled(&self) -> bool {
+        self.key.state == KeyState::Disabled
     }
 
     fn add_record(&mut self, record: RecordId, plaintext: &Secret) -> Result<(), RecordError> {

@@ -118,7 +118,7 @@ impl<'a> StoredKeyPreview<'a> {
             }
             if restore.has_other_value {
                 summary.skipped.insert(id, OTHER_VALUE.to_owned());
-            } else {
+            } else if !request.only_adds || restore.effect() == RestoreEffect::Created {
                 summary.changed_until_ms.insert(id, dates.changed_ms);
             }
             // Deleted material comes back with its next import.
@@ -127,7 +127,8 @@ impl<'a> StoredKeyPreview<'a> {
             }
             restored.insert(id, restore.merged);
         }
-        summary.lost_names = find_lost_names(&mut reads, &restored)?;
+        let only_adds = self.requests.iter().any(|request| request.only_adds);
+        summary.lost_names = find_lost_names(&mut reads, &restored, only_adds)?;
         Ok(summary)
     }
 }
@@ -135,6 +136,7 @@ impl<'a> StoredKeyPreview<'a> {
 fn find_lost_names(
     reads: &mut Reads<'_>,
     restored: &BTreeMap<StoredKeyId, StoredKeyRecord>,
+    only_adds: bool,
 ) -> Result<Vec<LostName>, DecideError> {
     let mut claims = BTreeMap::<_, Vec<_>>::new();
     for stored in restored.values() {
@@ -145,8 +147,9 @@ fn find_lost_names(
     let mut lost = Vec::new();
     for ((parent, name), mut ranks) in claims {
         let holder = reads.holder_of_name(parent, name)?;
+        let keeper = holder.as_ref().filter(|_| only_adds).map(|it| it.id);
         ranks.extend(holder.filter(|it| !restored.contains_key(&it.id)).as_ref().map(name_rank));
-        ranks.sort_unstable();
+        ranks.sort_unstable_by_key(|rank| (Some(rank.1) == keeper, *rank));
         let Some((_, winner)) = ranks.pop() else { continue };
         for (_, loser) in ranks {
             lost.push(LostName { name: name.to_owned(), loser, winner });

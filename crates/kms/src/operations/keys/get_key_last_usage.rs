@@ -38,8 +38,10 @@ impl ReadOperation for GetKeyLastUsage {
         Ok(Response::GetKeyLastUsage(v1::GetKeyLastUsageResponse {
             key_id: txn.key_arn(&key),
             key_last_usage: last,
-            // Uses are tracked from the creation of the key.
-            tracking_start_date_ms: key.created_ms,
+            tracking_start_date_ms: txn
+                .reads
+                .uses_unknown_until_ms(key.created_ms)?
+                .unwrap_or(key.created_ms),
             key_creation_date_ms: key.created_ms,
         }))
     }

@@ -220,7 +220,11 @@ impl SearchTurn<'_, '_> {
             }
         }
         let last_use_ms = if filter.reads_last_use() { self.last_use_ms(key.id) } else { None };
-        Ok(match filter.matches(key, last_use_ms) {
+        let unknown_ms = match filter.reads_last_use() {
+            true => self.txn.reads.uses_unknown_until_ms(key.created_ms)?,
+            false => None,
+        };
+        Ok(match filter.matches(key, last_use_ms) && !filter.doubts_disuse(unknown_ms) {
             true => Candidate::Match { is_described },
             false => Candidate::Mismatch,
         })

@@ -3,6 +3,7 @@
 
 pub(crate) mod approvals;
 pub(crate) mod certificates;
+pub(crate) mod replay;
 pub(crate) mod spy;
 
 use std::collections::BTreeMap;
@@ -171,6 +172,7 @@ impl Service {
 
     pub(crate) fn commit(&mut self, caller: &Caller, request: &Request, plan: Plan) -> CallResult {
         let entry = self.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
+        self::replay::assert_replays(&self.store, &plan.body);
         let reply = match self.store.commit(plan.body, self.now_ms) {
             Outcome::Committed(_) => {
                 let step = self.store.chain_entries().last().unwrap().entry.clone().unwrap();

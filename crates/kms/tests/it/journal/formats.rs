@@ -15,7 +15,7 @@ fn check<M: Message + Default + PartialEq + std::fmt::Debug>(message: &M, golden
 fn golden_journal_records() {
     let settings = record::JournalSettings { mode: record::JournalMode::Require as i32, starts: 3 };
     check(&record::Backups { journal: Some(settings), ..Default::default() }, "1a0408021003");
-    let object = record::ConfirmedObject { name: "k".to_owned(), confirmed_ms: 4 };
+    let object = record::ConfirmedObject { name: "k".to_owned(), confirmed_ms: 4, chain: None };
     check(
         &record::Backups { journal_object: Some(object), ..Default::default() },
         "22050a016b1004",

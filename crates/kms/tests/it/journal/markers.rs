@@ -124,7 +124,8 @@ fn a_deposed_leader_confirms_no_object() {
     service.key("");
     service.save_keys();
     service.key("");
-    let [late] = service.unsaved().save_requests("keys/late", "").try_into().unwrap();
+    let object = record::ConfirmedObject { name: "keys/late".to_owned(), ..Default::default() };
+    let [late] = service.unsaved().save_requests(&object, &Default::default()).try_into().unwrap();
     assert_eq!(service.as_node(&late).reply.unwrap_err(), Refusal::Conflict);
     assert_eq!(service.backlog(), [1, 0]);
 }

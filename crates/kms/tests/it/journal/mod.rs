@@ -1,6 +1,7 @@
 //! The key journal, with a list of entries in place of the repository.
 
 mod accounts;
+mod continuous;
 mod formats;
 mod histories;
 mod markers;
@@ -83,8 +84,9 @@ impl Service {
 
     /// The requests that confirm `unsaved` as the next object.
     fn save_requests(&self, unsaved: &UnsavedKeys) -> Vec<Request> {
-        let previous = read_confirmed_object(&self.store).unwrap().unwrap_or_default().name;
-        unsaved.save_requests(&format!("keys/{}", self.store.applied()), &previous)
+        let previous = read_confirmed_object(&self.store).unwrap().unwrap_or_default();
+        let name = format!("keys/{}", self.store.applied());
+        unsaved.save_requests(&record::ConfirmedObject { name, ..Default::default() }, &previous)
     }
 
     /// A round of the leader. Returns the entries of the object.

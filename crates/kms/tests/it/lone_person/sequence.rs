@@ -15,6 +15,7 @@ use super::domain::{Domain, Fault};
 use super::oracle::{Oracle, Permission, Rights, Violation};
 use crate::common::approvals::Signer;
 use crate::common::caller;
+use crate::common::replay::assert_replays;
 use crate::credentials::decode_totp_secret;
 
 /// A long sequence ends within the hour for which tokens and signatures last.
@@ -115,6 +116,7 @@ impl Sequence<'_> {
         self.domain.service.now_ms = *now_ms;
         let plan = self.domain.service.decide_over(store, &caller, &attempt.request);
         let approval = plan.body.guards.keys().find(|it| it.kind() == Kind::Approval).copied();
+        assert_replays(store, &plan.body);
         // All sequences share the keyring, so the store must keep its domain key.
         let skips_commit = attempt.request.action() == Action::RotateDomainKey
             || self.domain.fault == Some(Fault::LostDemotion)

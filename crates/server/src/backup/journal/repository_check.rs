@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use conclave_backup::{Defect, JournalCoverage, ObjectName};
 use conclave_kms::journal::read_confirmed_object;
+use conclave_proto::Feature;
 use conclave_proto::record::VerifiedBackup;
 use conclave_store::{ReadError, View, public};
 use tracing::{debug, warn};
@@ -82,7 +83,9 @@ async fn check_location(
     access: &RepositoryAccess<'_>,
     expected: &Expected,
 ) -> Duration {
-    let problem = match expected.find_missing(access).await {
+    let missing = expected.find_missing(access).await;
+    hosted.journal.set_lacks_repository(matches!(missing, Err(AccessError::WrongLocation { .. })));
+    let problem = match missing {
         // The retention of a newer backup may have deleted what the records named.
         Ok(Some(_)) if expected.is_outdated(hosted) => return Duration::ZERO,
         Ok(missing) => missing,
@@ -177,6 +180,10 @@ async fn describe_other_histories(
     let view = hosted.replica.view();
     let applied = view.applied().0;
     let coverage = JournalCoverage::read(&view, applied)?;
+    // The retention deletes what continuous backup has taken over.
+    if Feature::ContinuousBackup.is_in(view.feature_level()) {
+        names.retain(|name| !coverage.covers(name.log_index));
+    }
     drop(view);
     names.retain(|name| !history.precedes(name.log_index) || name.log_index > applied);
     Ok(describe_objects(&names, &coverage))

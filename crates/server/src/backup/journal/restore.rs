@@ -1,12 +1,12 @@
-//! Adds the keys from the journal to a recovered domain, before its node serves.
+//! Adds the saved keys that no replay has reached to a recovered domain, before its node serves.
 //!
 //! 1. The offline step has put the keys into the file `saved-keys`, under the domain key of its
 //!    source, and has bound the file's hash to the disk key.
 //! 2. The txn of the recovery copies the hash into the records. That txn also ends the validity of
 //!    the old root key, so from then on only the records can vouch for the file.
 //! 3. While the hash is there, the node refuses requests, retires no domain key and runs no
-//!    scheduled action. It rotates the domain key, and commits one `RestoreKey` for each key, and
-//!    then one `RestoreStoredKey` for each stored key.
+//!    scheduled action. It rotates the domain key, releases the saved material that still waits, and
+//!    commits one `RestoreKey` for each key, and then one `RestoreStoredKey` for each stored key.
 //! 4. A last txn removes the hash, and notes which objects the domain now covers.
 //!
 //! Both requests are idempotent, so after a crash the node simply repeats step 3.
@@ -23,11 +23,12 @@ use conclave_kms::journal::{
     entry_key, entry_stored_key,
 };
 use conclave_kms::{Request, Response};
-use conclave_proto::record::{JournalEntry, JournalRestores, StagedKeys};
+use conclave_proto::Feature;
+use conclave_proto::record::{JournalEntry, JournalRestores, LogRange, StagedKeys};
 use conclave_proto::seal::Recovered;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DOMAIN_KEYS_MAX, DomainKeyEpochs};
-use conclave_store::{ReadError, Write};
+use conclave_store::{ReadError, RecordId, View, Write};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -66,8 +67,23 @@ impl RestoreStart {
             true => 0,
             false => read_saved_keys(hosted, &pending_sha256)?.feature_level,
         };
-        let coverage = JournalCoverage::read(&hosted.replica.view(), recovered.committed_index)?;
-        let restores = JournalRestores { covered: coverage.into_ranges(), pending_sha256 };
+        let now_ms = hosted.best_time_ms();
+        let view = hosted.replica.view();
+        let earlier = read_restores(&view)?;
+        let replayed_index = recovered.replayed.map_or(0, |replayed| replayed.log_index);
+        let covered = JournalCoverage::read(&view, recovered.committed_index.max(replayed_index))?;
+        let mut rejected = JournalCoverage::from(earlier.rejected);
+        rejected.extend(
+            recovered.rejected.iter().map(|it| LogRange { first: it.first, last: it.last }),
+        );
+        let loses_uses =
+            !recovered.lossless && Feature::ContinuousBackup.is_in(view.feature_level());
+        let restores = JournalRestores {
+            covered: covered.into_ranges(),
+            pending_sha256,
+            rejected: rejected.into_ranges(),
+            uses_unknown_until_ms: if loses_uses { now_ms } else { earlier.uses_unknown_until_ms },
+        };
         Ok(Self { feature_level, write: write_restores(restores) })
     }
 }
@@ -107,15 +123,19 @@ pub(crate) async fn wait_for_restore(hosted: &HostedDomain, deadline: Instant) -
 
 async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let hosted = &host.hosted;
-    let JournalRestores { covered, pending_sha256 } = read_restores(&hosted.replica.view())?;
-    let staged = read_saved_keys(hosted, &pending_sha256)?;
+    let restores = read_restores(&hosted.replica.view())?;
+    let staged = read_saved_keys(hosted, &restores.pending_sha256)?;
     // The lost nodes know the old domain key, so it must not encrypt the restored or new material.
     rotate_domain_key_while(hosted, can_rotate_due_key, Instant::now() + COMMIT_TIMEOUT).await?;
-    let mut tally = RestoreTally::default();
-    add_keys(host, &staged.keys, &mut tally).await?;
-    add_stored_keys(host, &staged.keys, &mut tally).await?;
-    let RestoreTally { outcome, skipped } = tally;
-    let mut coverage = JournalCoverage::from(covered);
+    for markers in staged.saved_markers.chunks(CONCURRENT_TXNS) {
+        let markers = markers.iter().filter_map(|marker| RecordId::parse(marker).ok());
+        let requests: Vec<_> = markers.map(Request::release_saved_key).collect();
+        for committed in commit_together(host, &requests).await? {
+            committed.reply?;
+        }
+    }
+    let RestoreTally { outcome, skipped } = add_staged_keys(host, &staged).await?;
+    let mut coverage = JournalCoverage::from(restores.covered);
     // A later restore must read the skipped keys again.
     if skipped == 0 {
         coverage.extend(staged.objects);
@@ -131,26 +151,39 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     parameters.extend((stored > 0).then(|| ("restoredStoredKeys", stored.to_string())));
     let action = AuditAction::RestoreKey.name();
     let event = SystemEvent { action, parameters, ..SystemEvent::default() };
-    let ended = JournalRestores { covered: coverage.into_ranges(), pending_sha256: Vec::new() };
+    let ended =
+        JournalRestores { covered: coverage.into_ranges(), pending_sha256: Vec::new(), ..restores };
     let writes = [write_restores(ended)];
     let revision = commit_event_without_retry(hosted, &event, &writes, Guards::new()).await?;
     info!(restored, stored, skipped, "the keys of the journal are restored");
     wait_applied(hosted, revision.log_index.0, Instant::now() + COMMIT_TIMEOUT).await
 }
 
+/// Commits the keys, and then the stored keys, which need their parents.
+pub(super) async fn add_staged_keys(
+    host: &DomainHost,
+    staged: &StagedKeys,
+) -> Result<RestoreTally, RequestError> {
+    let mut tally = RestoreTally::default();
+    add_keys(host, staged, &mut tally).await?;
+    add_stored_keys(host, staged, &mut tally).await?;
+    Ok(tally)
+}
+
 async fn add_keys(
     host: &DomainHost,
-    entries: &[JournalEntry],
+    staged: &StagedKeys,
     tally: &mut RestoreTally,
 ) -> Result<(), RequestError> {
     // The newest keys come first, so that an alias that was moved goes to its last key.
-    let mut all_keys = group_by_key(entries, entry_key);
+    let mut all_keys = group_by_key(&staged.keys, entry_key);
     all_keys.reverse();
     for keys in all_keys.chunks(CONCURRENT_TXNS) {
         let mut requests = Vec::new();
         for key in keys {
             let saved = decrypt_all(&host.hosted, &key.entries, SavedKey::decrypt)?;
-            requests.push(Request::from(RestoreKey::new(saved).ok_or_else(mixed_states)?));
+            let restore = RestoreKey::new(saved).ok_or_else(mixed_states)?;
+            requests.push(Request::from(restore.only_adding(staged.only_adds)));
         }
         for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
             match committed.reply {
@@ -176,15 +209,16 @@ async fn add_keys(
 
 async fn add_stored_keys(
     host: &DomainHost,
-    entries: &[JournalEntry],
+    staged: &StagedKeys,
     tally: &mut RestoreTally,
 ) -> Result<(), RequestError> {
-    let all_keys = group_by_key(entries, entry_stored_key);
+    let all_keys = group_by_key(&staged.keys, entry_stored_key);
     for keys in all_keys.chunks(CONCURRENT_TXNS) {
         let mut requests = Vec::new();
         for key in keys {
             let saved = decrypt_all(&host.hosted, &key.entries, SavedStoredKey::decrypt)?;
-            requests.push(Request::from(RestoreStoredKey::new(saved).ok_or_else(mixed_states)?));
+            let restore = RestoreStoredKey::new(saved).ok_or_else(mixed_states)?;
+            requests.push(Request::from(restore.only_adding(staged.only_adds)));
         }
         for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
             match committed.reply {
@@ -204,10 +238,10 @@ async fn add_stored_keys(
 
 /// The outcome so far.
 #[derive(Default)]
-struct RestoreTally {
-    outcome: RestoreOutcome,
+pub(super) struct RestoreTally {
+    pub(super) outcome: RestoreOutcome,
     /// The number of all skipped keys, of which the outcome names only the first.
-    skipped: usize,
+    pub(super) skipped: usize,
 }
 
 impl RestoreTally {

@@ -1,42 +1,38 @@
-//! The leader's loop that saves new key versions. Each round has these steps:
+//! The leader's loop that saves changes. Each round has these steps:
 //!
-//! 1. Read the marked keys from one view of the records.
-//! 2. Check the repository's identity, and make sure of a *base*: a backup there that opens these
-//!    records. Without a base, ask the backup job for one, and wait.
-//! 3. Write one signed object, read it back, and check that the base is still there.
-//! 4. Delete the markers. A key that has changed since step 1 keeps its marker.
+//! 1. Read the unsaved changes and the markers from one view of the records (`batch`).
+//! 2. Check the repository's identity, and make sure of a *base*: a backup there that the changes
+//!    continue without a gap. Without a base, ask the backup job for one, and wait.
+//! 3. Write signed objects, read them back, and check that the base is still there.
+//! 4. Confirm the last object, and delete the markers that have not changed since step 1.
 //!
-//! A leader that stops after step 3 leaves an unconfirmed object. Its successor saves the same keys
-//! again, and a restore reads both objects.
+//! A leader that stops after step 3 leaves unconfirmed objects. Its successor saves the same changes
+//! again, and a restore reads both copies.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use conclave_api::error::{RequestError, unavailable};
-use conclave_backup::{
-    BackupError, EncodedObject, JOURNAL_FORMAT, Location, Manifest, OBJECT_BYTES_MAX, Repository,
-};
-use conclave_kms::journal::{JournalMode, UnsavedKeys, read_confirmed_object, read_unsaved};
-use conclave_proto::record::{EncryptedRecord, JournalContent, JournalEntry};
+use conclave_api::error::RequestError;
+use conclave_backup::{BackupError, Location, Manifest, Repository};
+use conclave_kms::journal::JournalMode;
+use conclave_proto::record::ConfirmedObject;
 use conclave_store::{Kind, RecordId, View};
-use prost::Message;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
+use super::batch::{Batch, forget_saved_changes};
 use super::{CONCURRENT_TXNS, commit_together};
 use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::key_journal::JournalTerms;
-use crate::links::leader::is_open_leader;
 use crate::node::domain_host::DomainHost;
+use crate::unsaved_changes::SaveProgress;
 
-/// The time between two rounds without markers.
+/// The time between two rounds without work.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// The shortest time between two looks at the markers, however busy the log is.
+/// The shortest time between two looks for work, however busy the log is.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// In the mode `follow` nobody waits, so keys gather for this long and share an object.
+/// In the mode `follow` nobody waits, so changes gather for this long and share an object.
 const GATHER_TIME: Duration = Duration::from_millis(250);
 /// The pause after a failure doubles between these bounds.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(250);
@@ -47,8 +43,6 @@ const BASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const BASE_AGE_MAX: Duration = Duration::from_secs(30);
 /// A longer round, or a longer wait of keys for a backup, is a finding.
 const DELAY_MAX: Duration = Duration::from_secs(5);
-/// The blobs in one object. The rest of the limit is room for the last key and for the framing.
-const BLOB_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize / 4;
 
 const JOB: &str = "key journal";
 
@@ -63,14 +57,14 @@ pub(crate) async fn run_key_journal(host: DomainHost) {
         failing_since = round.is_err().then(|| failing_since.unwrap_or_else(Instant::now));
         let is_late = failing_since.is_some_and(|since| since.elapsed() >= DELAY_MAX);
         let failure = round.as_ref().err();
-        let cause = failure.and_then(|error| saver.describe(error, is_late && has_markers(hosted)));
+        let cause = failure.and_then(|error| saver.describe(error, is_late && has_work(hosted)));
         node.findings.set(FindingKind::JournalFailing, "", cause);
         let of_node = failure.filter(|error| matches!(error, SaveError::Node(_)));
         node.findings.set(FindingKind::JobFailing, JOB, of_node.map(ToString::to_string));
         match round {
             Ok(NextRound::AtOnce) => tokio::task::yield_now().await,
             Ok(NextRound::After(pause)) => sleep(pause).await,
-            Ok(NextRound::AtMarker) => _ = timeout(IDLE_INTERVAL, wait_for_marker(hosted)).await,
+            Ok(NextRound::AtChange) => _ = timeout(IDLE_INTERVAL, wait_for_work(hosted)).await,
             Err(SaveError::NoBase) => {
                 if is_first_failure {
                     info!("the key journal waits for a backup that it can extend");
@@ -92,14 +86,14 @@ pub(crate) async fn run_key_journal(host: DomainHost) {
 enum NextRound {
     AtOnce,
     After(Duration),
-    AtMarker,
+    AtChange,
 }
 
 #[derive(Debug, thiserror::Error)]
 enum SaveError {
     #[error("the leader has no section [backup] in its configuration")]
     NoRepository,
-    #[error("the leader waits for a backup with the present domain key and operator shares")]
+    #[error("the leader waits for a new backup, which the key journal can continue")]
     NoBase,
     #[error("{0}")]
     WrongLocation(String),
@@ -138,17 +132,6 @@ struct Base {
     found_at: Instant,
 }
 
-/// What a round has read from one view of the records.
-struct Batch {
-    terms: JournalTerms,
-    is_base_recorded: bool,
-    log_index: u64,
-    feature_level: u32,
-    /// The name of the last confirmed object, or empty.
-    previous: String,
-    unsaved: UnsavedKeys,
-}
-
 impl<'a> Saver<'a> {
     fn new(host: &'a DomainHost) -> Self {
         let schedule = host.node.config.backup.as_ref();
@@ -179,6 +162,7 @@ impl<'a> Saver<'a> {
     /// Returns `None` if the base has changed, and the round must begin again.
     async fn try_round(&mut self) -> Result<Option<NextRound>, SaveError> {
         let hosted = &self.host.hosted;
+        forget_saved_changes(hosted)?;
         let after = self.after.take();
         let Some(batch) = Batch::read(hosted, after.as_ref())? else {
             self.bucket = None;
@@ -188,12 +172,12 @@ impl<'a> Saver<'a> {
         };
         let access = self.access.as_mut().ok_or(SaveError::NoRepository)?;
         let base = self.base.take().filter(|base| {
-            batch.terms.accepts(&base.manifest) && base.found_at.elapsed() < BASE_AGE_MAX
+            batch.continues(&base.manifest) && base.found_at.elapsed() < BASE_AGE_MAX
         });
-        if base.is_some() && batch.unsaved.is_empty() {
+        if base.is_some() && batch.is_empty() {
             self.base = base;
             hosted.journal.set_wants_backup(!batch.is_base_recorded);
-            return Ok(Some(after.map_or(NextRound::AtMarker, |_| NextRound::AtOnce)));
+            return Ok(Some(after.map_or(NextRound::AtChange, |_| NextRound::AtOnce)));
         }
         let is_bucket = matches!(access.location, Location::S3 { .. });
         let opened = access.open(self.bucket.take()).await;
@@ -217,23 +201,22 @@ impl<'a> Saver<'a> {
     ) -> Result<Option<NextRound>, SaveError> {
         let hosted = &self.host.hosted;
         let Some(base) = base else {
-            self.base = find_base(hosted, repository, &batch.terms).await?;
+            self.base = find_base(hosted, repository, &batch).await?;
             hosted.journal.set_wants_backup(self.base.is_none() || !batch.is_base_recorded);
             // The base may be newer than the batch, so the keys are read again.
             return self.base.as_ref().map(|_| None).ok_or(SaveError::NoBase);
         };
-        let mut confirmed = batch.previous.clone();
-        if !batch.unsaved.entries.is_empty() {
-            let object = batch.sign_object(hosted, &base.manifest)?;
+        let mut objects = batch.plan_objects(&base.manifest);
+        while let Some(object) = objects.sign_next(hosted)? {
             repository.add_journal_object(&object).await?;
-            if !repository.has_backup(&base.manifest).await? {
-                return Ok(None);
-            }
-            confirmed = object.name.to_string();
+        }
+        let confirmed = objects.into_confirmation();
+        if confirmed != batch.previous && !repository.has_backup(&base.manifest).await? {
+            return Ok(None);
         }
         self.base = Some(base);
         hosted.journal.set_wants_backup(!batch.is_base_recorded);
-        self.delete_markers(&batch, &confirmed).await?;
+        self.confirm(&batch, &confirmed).await?;
         self.after = batch.unsaved.next;
         Ok(Some(match (self.after, batch.terms.mode) {
             (None, JournalMode::Follow) => NextRound::After(GATHER_TIME),
@@ -241,7 +224,7 @@ impl<'a> Saver<'a> {
         }))
     }
 
-    async fn delete_markers(&self, batch: &Batch, object: &str) -> Result<(), RequestError> {
+    async fn confirm(&self, batch: &Batch, object: &ConfirmedObject) -> Result<(), RequestError> {
         let requests = batch.unsaved.save_requests(object, &batch.previous);
         // The first txn also notes the object, and would conflict with the others.
         let (first, others) = requests.split_at(requests.len().min(1));
@@ -284,85 +267,43 @@ impl<'a> Saver<'a> {
     }
 }
 
-impl Batch {
-    /// `None` unless the journal is on, and this node is the open leader.
-    fn read(hosted: &HostedDomain, after: Option<&RecordId>) -> Result<Option<Self>, RequestError> {
-        if !is_open_leader(hosted) {
-            return Ok(None);
-        }
-        let view = hosted.replica.view();
-        let Some(terms) = JournalTerms::read(&view)? else { return Ok(None) };
-        let previous = read_confirmed_object(&view)?;
-        Ok(Some(Self {
-            is_base_recorded: terms.is_recorded(&view)?,
-            terms,
-            log_index: view.applied().0,
-            feature_level: view.feature_level(),
-            previous: previous.map(|object| object.name).unwrap_or_default(),
-            unsaved: read_unsaved(&view, after, BLOB_BYTES_MAX).map_err(unreadable)?,
-        }))
-    }
-
-    fn sign_object(
-        &self,
-        hosted: &HostedDomain,
-        base: &Manifest,
-    ) -> Result<EncodedObject, RequestError> {
-        let JournalTerms { operator, history, .. } = &self.terms;
-        let content = JournalContent {
-            format: JOURNAL_FORMAT,
-            log_index: self.log_index,
-            time_ms: hosted.best_time_ms(),
-            recovery_ms: history.time_ms,
-            operator_generation: operator.generation.0,
-            feature_level: self.feature_level,
-            journal_starts: self.terms.base.starts,
-            domain_keys: domain_keys_of(&self.unsaved.entries),
-            backup: base.id.clone(),
-            previous: self.previous.clone(),
-            keys: self.unsaved.entries.clone(),
-        };
-        hosted.with_keyring(|keyring| {
-            // A restore with the present operator shares refuses an older identity key.
-            let keyring = keyring.filter(|it| *it.identity_key().keys() == operator.identity);
-            let keyring = keyring.ok_or_else(|| unavailable("this node lacks the newest keys"))?;
-            Ok(EncodedObject::new(&content, |message| keyring.identity_key().sign(message)))
-        })
-    }
-}
-
 /// The newest backup of this history, if the journal can extend it.
 async fn find_base(
     hosted: &HostedDomain,
     repository: &Repository,
-    terms: &JournalTerms,
+    batch: &Batch,
 ) -> Result<Option<Base>, BackupError> {
     let is_own = |log_index| hosted.is_in_own_history(log_index);
     let newest = repository.newest_backup(hosted.known_id(), is_own).await?;
-    let manifest = newest.filter(|manifest| terms.accepts(manifest));
+    if let Some(outdated) =
+        newest.as_ref().filter(|it| batch.terms.accepts(it) && !batch.continues(it))
+    {
+        hosted.journal.note_damage(outdated.log_index);
+    }
+    let manifest = newest.filter(|manifest| batch.continues(manifest));
     Ok(manifest.map(|manifest| Base { manifest, found_at: Instant::now() }))
 }
 
-fn domain_keys_of(entries: &[JournalEntry]) -> Vec<u32> {
-    let records = entries.iter().flat_map(|entry| &entry.records);
-    let decoded = records.filter_map(|record| EncryptedRecord::decode(&*record.blob).ok());
-    BTreeSet::from_iter(decoded.map(|record| record.epoch)).into_iter().collect()
+/// Whether a marker or a change waits. An unreadable record counts, so that a round reports it.
+fn has_work(hosted: &HostedDomain) -> bool {
+    let view = hosted.replica.view();
+    !view.list(Kind::Unsaved, None, 1).is_empty()
+        || !SaveProgress::read(&view).is_ok_and(|it| it.is_none_or(|it| it.has_saved(u64::MAX)))
 }
 
-fn has_markers(hosted: &HostedDomain) -> bool {
-    !hosted.replica.view().list(Kind::Unsaved, None, 1).is_empty()
-}
-
-async fn wait_for_marker(hosted: &HostedDomain) {
+async fn wait_for_work(hosted: &HostedDomain) {
     let mut applied = hosted.replica.applied_watch();
+    let last_change = hosted.replica.view().state().last_change();
+    let had_work = has_work(hosted);
+    // Reads no record, because it runs all the time under a load of Encrypts.
+    let has_changed = || {
+        let view = hosted.replica.view();
+        view.state().last_change() != last_change || !view.list(Kind::Unsaved, None, 1).is_empty()
+    };
     loop {
         sleep(INTERVAL_MIN).await;
-        if has_markers(hosted) || applied.changed().await.is_err() {
+        if had_work || has_changed() || applied.changed().await.is_err() {
             return;
         }
     }
-}
-
-fn unreadable(error: impl std::fmt::Display) -> RequestError {
-    unavailable(format!("cannot read the records: {error}"))
 }

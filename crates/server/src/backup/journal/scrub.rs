@@ -4,13 +4,18 @@
 
 use std::time::{Duration, Instant};
 
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::Step;
 use conclave_backup::{Damage, ObjectName, Scrubbed};
 use conclave_kms::journal::read_confirmed_object;
-use conclave_store::{ReadError, View};
+use conclave_proto::record::{Backups, ChainDamage, LogRange};
+use conclave_store::{ReadError, View, Write, public};
+use prost::Message;
 use tokio::time::sleep;
 use tracing::{debug, error};
 
 use crate::backup::access::{AccessError, RepositoryAccess};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::key_journal::JournalTerms;
@@ -70,6 +75,10 @@ pub(crate) async fn scrub_repository(DomainHost { node, hosted }: DomainHost) {
                     hosted.journal.note_damage(hosted.replica.view().applied().0);
                     is_healing = true;
                 }
+                // Each new chain needs a backup, so a store that spoils them all must not get one after another.
+                if is_healing && let Err(error) = break_chain(&hosted, &access).await {
+                    error!(%error, "cannot record the damage of the backup repository");
+                }
                 retry_after
             }
             Err(error) => {
@@ -115,8 +124,51 @@ async fn scrub(
     let repository = access.open_adopted().await?;
     let confirmed = read_confirmed_object(&hosted.replica.view())?;
     let confirmed = confirmed.and_then(|object| ObjectName::parse(&object.name));
-    let is_own = |log_index| hosted.is_in_own_history(log_index);
+    let base_index = read_base_index(hosted)?.unwrap_or_default();
+    let is_own = |log_index| log_index >= base_index && hosted.is_in_own_history(log_index);
     Ok(repository.scrub(hosted.known_id(), is_own, confirmed).await?)
+}
+
+/// Records how far a restore still gets. No leader confirms a further change before a new backup.
+async fn break_chain(
+    hosted: &HostedDomain,
+    access: &RepositoryAccess<'_>,
+) -> Result<(), AccessError> {
+    let log_index = hosted.journal.damaged_index();
+    let first = hosted.roster()?.last_recovery().log_index;
+    let history = LogRange { first, last: hosted.replica.view().applied().0 };
+    let repository = access.open_adopted().await?;
+    let until_ms = repository.find_restorable_ms(hosted.known_id(), history).await?;
+    let damage = ChainDamage { log_index, restorable_until_ms: until_ms.unwrap_or(0) };
+    let parameters = vec![
+        Step::Check.to_parameter(),
+        ("restorableUntilMs", damage.restorable_until_ms.to_string()),
+    ];
+    let refused = "the backup repository is damaged".to_owned();
+    let event = SystemEvent {
+        action: AuditAction::CreateBackup.name(),
+        parameters,
+        refused,
+        ..SystemEvent::default()
+    };
+    let id = public::JOURNAL_OBJECT.id;
+    loop {
+        let guard = hosted.replica.view().guard(&id);
+        let mut confirmed = read_confirmed_object(&hosted.replica.view())?.unwrap_or_default();
+        match &mut confirmed.chain {
+            Some(chain) if chain.damage != Some(damage) && chain.first_index <= log_index => {
+                chain.damage = Some(damage)
+            }
+            _ => return Ok(()),
+        }
+        let record = Backups { journal_object: Some(confirmed), ..Backups::default() };
+        let writes = [Write::put(id, record.encode_to_vec())];
+        match commit_event_without_retry(hosted, &event, &writes, [(id, guard)].into()).await {
+            // A confirmation came first.
+            Err(_) if hosted.replica.view().guard(&id) != guard => {}
+            committed => return Ok(committed.map(drop)?),
+        }
+    }
 }
 
 fn pause_after(Scrubbed { snapshot_bytes, objects }: Scrubbed) -> Duration {

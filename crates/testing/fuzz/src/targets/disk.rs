@@ -1,14 +1,18 @@
 //! Targets for files: snapshots, audit segments, the data directory and the key journal.
 
 use conclave_audit::segment::{Header, Reader, encode_frame, encode_header};
-use conclave_backup::{EncodedObject, JOURNAL_FORMAT, JournalObject, ObjectName};
+use conclave_backup::{
+    CHANGES_FORMAT, Chain, EncodedObject, JOURNAL_FORMAT, JournalObject, ObjectName,
+};
 use conclave_crypto::{Key, SigningKey};
 use conclave_pki::domain::IdentityKeys;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::record::{JournalContent, JournalEntry, JournalRecord};
 use conclave_proto::seal;
 use conclave_proto::store::{Checkpoint, Command, SnapshotItem, command::Op};
-use conclave_store::{MemoryStore, Restorer, State, View};
+use conclave_store::{
+    FEATURE_LEVEL, MemoryStore, Restorer, State, View, Write, feature_level, public,
+};
 use prost::Message;
 
 use crate::Target;
@@ -63,7 +67,20 @@ fn journal_object(input: &[u8]) -> bool {
     }
     assert!(!object.backup.contains('/'), "the id of a backup becomes a part of a path");
     object.keys.iter().for_each(|entry| _ = conclave_kms::journal::entry_key(entry));
+    let mut records = journaled_store();
+    let chain = Chain::follow(records.state(), journal_signer().1.domain(), [&object]);
+    if chain.changes.iter().all(|change| records.replay(change).is_ok()) {
+        assert!(records.state().applied().0 <= JOURNAL_INDEX, "a change is outside its object");
+    }
     true
+}
+
+/// The records on which the changes of an object are replayed.
+fn journaled_store() -> MemoryStore {
+    let mut store = MemoryStore::new([1; 16]);
+    let settings = Write::put(public::JOURNAL_SETTINGS.id, Vec::new());
+    store.write(vec![feature_level::raise_to(FEATURE_LEVEL), settings]);
+    store
 }
 
 fn journal_signer() -> (SigningKey, IdentityKeys) {
@@ -90,7 +107,19 @@ fn journal_objects() -> Vec<Vec<u8>> {
         ..JournalContent::default()
     };
     let file = sign_journal_content(&content);
-    vec![with_selector(0, &file), with_selector(1, &content.encode_to_vec())]
+    let mut live = journaled_store();
+    live.write(vec![
+        Write::put(public::DRILLS.id, vec![1]).under(public::DOMAIN.id),
+        Write::delete(public::PLACEMENT.id),
+    ]);
+    let changes = live.take_changes().iter().map(|change| change.to_proto()).collect();
+    let with_changes =
+        JournalContent { format: CHANGES_FORMAT, keys: Vec::new(), changes, ..content.clone() };
+    vec![
+        with_selector(0, &file),
+        with_selector(1, &content.encode_to_vec()),
+        with_selector(1, &with_changes.encode_to_vec()),
+    ]
 }
 
 /// The input is the part of a share file that an HSM's token has wrapped.

@@ -83,7 +83,7 @@ impl NewCluster<'_> {
             adopt: false,
         };
         self.tell(&match self.client.set_backup_journal(request).await {
-            Ok(_) => "The key journal copies each new key version into the bucket.".to_owned(),
+            Ok(_) => "The key journal copies each change into the bucket.".to_owned(),
             Err(error) => format!(
                 "warning: the key journal may be off: {error}. Run `conclave backup journal set follow`"
             ),

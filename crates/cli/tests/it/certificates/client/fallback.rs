@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use conclave_backup::{Location, Repository};
 use conclave_proto::CertificateState;
-use conclave_server::recovery::{open_backup, read_inventory};
+use conclave_server::recovery::{RecoveryInput, open_backup, read_inventory, read_saved_keys};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use zeroize::Zeroizing;
@@ -111,7 +111,10 @@ fn states_in_backup(cluster: &Cluster, made: &Value, name: &str) -> Vec<String> 
         let manifest = signed.unauthenticated();
         let backup = repository.download(manifest).await.unwrap();
         let keyring = open_backup(&signed, &backup, &shares).unwrap();
-        read_inventory(&backup, &keyring, manifest.checkpoint.time_ms).await.unwrap()
+        let source =
+            RecoveryInput::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().into() };
+        let saved = read_saved_keys(&source, &[], &shares, &Default::default()).await.unwrap();
+        read_inventory(&backup, &keyring, &saved).await.unwrap()
     });
     inventory.into_iter().filter(|it| it.name == name).map(|it| it.state).collect()
 }

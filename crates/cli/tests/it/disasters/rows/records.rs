@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use conclave_proto::v1::SetBackupJournalRequest;
+use conclave_proto::v1::kms_client::KmsClient;
 use conclave_store::Kind;
 use serde_json::{Value, json};
 
@@ -79,16 +81,8 @@ pub(super) fn row(kind: Kind) -> Row {
         })
         .at(Phase::Held),
         Kind::CertificateFamily => Row::new("revocations", ALWAYS, stays_revoked),
-        Kind::Unsaved => Row::new("keys that wait for the key journal", ALWAYS, |site| {
-            // This domain has no backup job, so the key stays marked.
-            site.run("backup journal set follow");
-            site.new_key();
-            probe(|site| {
-                let status = site.attempt("backup journal status")?;
-                require(status.contains("follow") && !status.contains(" 0 keys"), status)
-            })
-        })
-        .at(Phase::Held),
+        Kind::Unsaved => Row::new("keys that wait for the key journal", ALWAYS, create_waiting_key)
+            .at(Phase::Held),
         Kind::IndexKey => Row::new("the index key, which hides names", ALWAYS, |_| {
             // The id of a principal's record derives from its name, under this key.
             succeeds_as("key-user".to_owned(), USE)
@@ -230,6 +224,28 @@ fn admit_node(site: &mut Site) -> Probe {
     assert_eq!(site.node_status("n4")["role"], "admitted", "{error}");
     site.cluster.kill("n4");
     probe(|site| require(site.node_status("n4")["role"] == "admitted", "n4 is unknown"))
+}
+
+/// This domain has no backup job, so the key waits until the operators lower the mode. Only a
+/// restore ends the wait earlier, because its backup has the material.
+fn create_waiting_key(site: &mut Site) -> Probe {
+    // The command would refuse this mode without a repository.
+    let request = SetBackupJournalRequest { mode: "require".to_owned(), adopt: false };
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let set = async || KmsClient::new(site.channel()).set_backup_journal(request.clone()).await;
+    eventually(|| runtime.block_on(set()).map_err(|error| error.to_string())).unwrap();
+    let describe = format!("key describe {}", site.new_key());
+    probe(move |site| {
+        let reaches = |state: &str| {
+            eventually(|| {
+                let key = site.json(&describe);
+                require(key["state"] == state, key)
+            })
+        };
+        let under_require = reaches(if site.backup.is_empty() { "Creating" } else { "Enabled" });
+        site.run("backup journal set follow");
+        under_require.and(reaches("Enabled"))
+    })
 }
 
 /// Without its cursor, a target would get the first event again.

@@ -71,5 +71,3 @@ pub(super) const REVOKE: Fate = SURVIVES.named(
 );
 pub(super) const DISTRIBUTE_ID: Fate = SURVIVES
     .named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/rekeying.md#finish-the-switch)");
-pub(super) const ENABLE_KEY: Fate =
-    SURVIVES.named("The new keys come back disabled", "check its policy, and enable it");

@@ -68,6 +68,7 @@ fn start_with_bucket() -> Box<dyn Fixture> {
 fn start(storage: Storage, location: String, variables: &[(String, String)]) -> Box<dyn Fixture> {
     let section = format!("[backup]\nto = {location:?}\nevery = '20s'\nkeep = 100");
     let cluster = nodes::start_with(&section, &[], variables);
+    call(&cluster, "key create --alias saved").unwrap();
     call(&cluster, "backup journal set require").unwrap();
     let repository = Repository { storage, cluster, location, new_key: String::new() };
     repository.wait_until_saved();
@@ -125,6 +126,10 @@ impl Fixture for Repository {
 
     fn assert_effect(&mut self, _: Failure) {
         self.check_new_key("Creating").unwrap();
+        for (verb, state) in [("disable", "Disabled"), ("enable", "Enabled")] {
+            assert_eq!(call(&self.cluster, &format!("key {verb} saved")).unwrap()["unsaved"], true);
+            assert_eq!(call(&self.cluster, "key describe saved").unwrap()["state"], state);
+        }
     }
 
     fn repair(&mut self, _: Failure) {

@@ -1,5 +1,7 @@
 //! Tests of the key journal in a folder, with objects and backups that have no real records.
 
+mod chain;
+
 use std::fs;
 use std::num::NonZero;
 use std::path::PathBuf;
@@ -8,7 +10,7 @@ use conclave_audit::{Checkpoint, Head, Origin, VerifierKey};
 use conclave_crypto::{Key, SigningKey, sha256};
 use conclave_pki::domain::{DomainId, IdentityKeys, next_key_message};
 use conclave_proto::record::{
-    JournalContent, JournalEntry, JournalRecord, JournalRestores, LogRange,
+    JournalBase, JournalContent, JournalEntry, JournalRecord, JournalRestores, LogRange,
 };
 use conclave_proto::v1::BackupManifest;
 use conclave_replica::recovery::INDEX_GAP;
@@ -72,6 +74,7 @@ fn content(log_index: u64, previous: Option<ObjectName>) -> JournalContent {
         backup: "19700101T000010Z-10".to_owned(),
         previous: previous.map(|name| name.to_string()).unwrap_or_default(),
         keys: vec![JournalEntry { records: vec![record] }],
+        ..JournalContent::default()
     }
 }
 
@@ -193,6 +196,8 @@ fn golden_journal_object() {
         backup: content.backup,
         previous,
         keys: content.keys,
+        span: None,
+        signers: vec![signer.id()],
     };
     assert_eq!(JournalObject::parse(name, &encoded.file, signer.id()), Ok(expected));
 }
@@ -242,7 +247,7 @@ fn only_the_known_identity_key_and_its_successors_count() {
 fn an_object_of_a_newer_version_is_not_misread() {
     let signer = Signer::first(1);
     for content in [
-        JournalContent { format: JOURNAL_FORMAT + 1, ..content(12, None) },
+        JournalContent { format: CHANGES_FORMAT + 1, ..content(12, None) },
         JournalContent { feature_level: FEATURE_LEVEL + 1, ..content(12, None) },
     ] {
         let object = signer.object(&content);
@@ -310,7 +315,7 @@ async fn an_unconfirmed_object_is_no_gap_and_dropped_objects_stay_uncovered() {
     site.put(unconfirmed.name, &unconfirmed.file);
     let mut journal = site.read(&up_to(5)).await;
     assert_eq!((indexes(&journal), journal.problems.len()), (vec![10, 20, 30, 40], 0));
-    assert_eq!(journal.drop_after(30_000), 1);
+    journal.objects.pop();
     assert_eq!(journal.unbroken_ranges(), [LogRange { first: 10, last: 30 }]);
 }
 
@@ -376,4 +381,18 @@ async fn the_objects_of_another_history_stay_with_the_backup_that_opens_them() {
     assert_eq!(site.prune(&new).await, [15, 25, own]);
     site.delete_backup(&old);
     assert_eq!(site.prune(&new).await, [15, 25]);
+}
+
+#[tokio::test]
+async fn with_continuous_backup_replayed_objects_go_and_rejected_ones_stay() {
+    let site = Site::new();
+    site.add_chain(&[15, 25, RECOVERED.log_index + 5]);
+    let restored = site.add_backup(ORIGINAL, 10);
+    site.add_backup(ORIGINAL, 30);
+    let mut manifest = site.add_backup(RECOVERED, 20);
+    manifest.journal = Some(JournalBase { continuous: true, ..JournalBase::default() });
+    let new = created(manifest, RECOVERED, up_to(20));
+    assert_eq!(site.prune(&new).await, [15, 25]);
+    site.delete_backup(&restored);
+    assert_eq!(site.prune(&new).await, [25]);
 }

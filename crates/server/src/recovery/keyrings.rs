@@ -1,0 +1,119 @@
+//! Finds the domain keys of saved records, and encrypts the records under the source's domain key.
+//!
+//! Two histories use the same numbers for different domain keys, so only a trial tells which key
+//! opens a record.
+
+use std::collections::BTreeSet;
+
+use conclave_backup::{ChangeSpan, DownloadedBackup, JournalObject};
+use conclave_crypto::SystemEntropy;
+use conclave_kms::journal::reencrypt_entry;
+use conclave_proto::record::{DomainKeys, JournalEntry, JournalRecord};
+use conclave_seal::keyring::SavedDomainKeys;
+use conclave_seal::{Keyring, OperatorKeyRecord};
+use conclave_store::RecordId;
+use prost::Message;
+use zeroize::Zeroizing;
+
+use crate::recovery::backup::open_backup;
+use crate::recovery::error::RecoverError;
+use crate::recovery::locations::FoundBackup;
+use crate::recovery::source::decrypt_roots;
+
+/// The keyring of the source, and the keys of the backups and objects that were needed so far.
+pub(super) struct Keyrings<'a> {
+    pub(super) source: &'a Keyring,
+    shares: &'a [Zeroizing<String>],
+    /// The backups that no entry has needed yet, oldest first.
+    untried: Vec<&'a FoundBackup<'a>>,
+    of_backups: Vec<Keyring>,
+    of_objects: Vec<SavedDomainKeys>,
+    /// The wrapped forms of `of_objects`.
+    unwrapped: BTreeSet<Vec<u8>>,
+}
+
+impl<'a> Keyrings<'a> {
+    pub(super) fn new(
+        source: &'a Keyring,
+        shares: &'a [Zeroizing<String>],
+        backups: &'a [FoundBackup<'a>],
+    ) -> Self {
+        let untried = backups.iter().collect();
+        Self {
+            source,
+            shares,
+            untried,
+            of_backups: Vec::new(),
+            of_objects: Vec::new(),
+            unwrapped: BTreeSet::new(),
+        }
+    }
+
+    /// Adds the domain keys that an object carries, if the shares open them.
+    pub(super) fn add_object(&mut self, object: &JournalObject, span: &ChangeSpan) {
+        if !self.unwrapped.contains(&span.wrapped_domain_keys)
+            && let Some(keys) = self.unwrap(object, span)
+        {
+            self.unwrapped.insert(span.wrapped_domain_keys.clone());
+            self.of_objects.push(keys);
+        }
+    }
+
+    /// Adds the keyring of a backup, and returns its snapshot.
+    pub(super) async fn add_backup(
+        &mut self,
+        backup: &FoundBackup<'_>,
+    ) -> Result<DownloadedBackup, RecoverError> {
+        let snapshot = backup.repository.download_snapshot(backup.signed.unauthenticated()).await?;
+        self.of_backups.push(open_backup(&backup.signed, &snapshot, self.shares)?);
+        Ok(snapshot)
+    }
+
+    /// `None` if no known key decrypts the record.
+    pub(super) fn reencrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<JournalRecord> {
+        let of_objects = self.of_objects.iter().rev().map(|it| it.decrypt_record(&record, blob));
+        let of_backups = self.keyrings().map(|it| it.decrypt_record(&record, blob));
+        let plaintext = of_objects.chain(of_backups).find_map(Result::ok)?;
+        let blob = self.source.encrypt_record(&record, plaintext.expose(), &mut SystemEntropy);
+        Some(JournalRecord { id: record.to_bytes().to_vec(), blob })
+    }
+
+    /// For an object without domain keys. Tries the backup that it names, and then all others,
+    /// because that one may be damaged or deleted.
+    pub(super) async fn reencrypt_entry(
+        &mut self,
+        entry: &JournalEntry,
+        object: &JournalObject,
+    ) -> Option<JournalEntry> {
+        loop {
+            for keyring in self.keyrings() {
+                if let Ok(entry) = reencrypt_entry(entry, keyring, self.source, &mut SystemEntropy)
+                {
+                    return Some(entry);
+                }
+            }
+            let named =
+                self.untried.iter().position(|it| it.signed.unauthenticated().id == object.backup);
+            let backup = match named {
+                Some(position) => self.untried.remove(position),
+                None => self.untried.pop()?,
+            };
+            // The caller names the object that stays closed.
+            let _ = self.add_backup(backup).await;
+        }
+    }
+
+    fn keyrings(&self) -> impl Iterator<Item = &Keyring> {
+        self.of_backups.iter().rev().chain([self.source])
+    }
+
+    fn unwrap(&self, object: &JournalObject, span: &ChangeSpan) -> Option<SavedDomainKeys> {
+        let domain = self.source.domain();
+        let record = OperatorKeyRecord::parse(&span.operator_key).ok()?;
+        let (operator, roots) = decrypt_roots(domain, &record, self.shares).ok()?;
+        // Anybody can encrypt a root key to the operators, but only their nodes can sign for them.
+        let (epoch, root) = roots.last().filter(|_| object.signers.contains(&operator.domain()))?;
+        let wrapped = DomainKeys::decode(&*span.wrapped_domain_keys).ok()?;
+        SavedDomainKeys::open(domain, *epoch, root, &wrapped).ok()
+    }
+}

@@ -1,0 +1,109 @@
+//! Works out what each salvaged key and stored key adds, for the statement to the operators.
+
+use conclave_kms::journal::{
+    RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey, StoredKeyPreview,
+    entry_key, entry_stored_key,
+};
+use conclave_pki::RegionName;
+use conclave_proto::record::JournalEntry;
+use conclave_seal::Keyring;
+
+use crate::key_journal::{UNFIT_MATERIAL, group_by_key};
+use crate::recovery::error::RecoverError;
+use crate::recovery::saved_keys::{JournalSummary, KeySummary, SkippedKey};
+use crate::recovery::source::OpenedSource;
+
+/// Decides each `RestoreKey` and `RestoreStoredKey` as the recovered node will, without a commit.
+pub(super) struct Preview<'a> {
+    /// Has the blobs of the keys.
+    pub(super) opened: &'a OpenedSource,
+    pub(super) keyring: &'a Keyring,
+    pub(super) add_region: Option<&'a RegionName>,
+    pub(super) only_adds: bool,
+}
+
+impl Preview<'_> {
+    /// `saved_ms` has the time of each entry.
+    pub(super) fn add_keys(
+        &self,
+        entries: &[JournalEntry],
+        saved_ms: &[u64],
+        summary: &mut JournalSummary,
+    ) -> Result<(), RecoverError> {
+        let records = &self.opened.contents.keys;
+        let regions = self.regions()?;
+        let mut stored_keys =
+            StoredKeyPreview::new(records, self.keyring, self.stored_key_requests(entries)?);
+        for states in group_by_key(entries, entry_key) {
+            let saved = states.entries.iter().map(|entry| SavedKey::decrypt(entry, self.keyring));
+            let saved: Result<Vec<_>, _> = saved.collect();
+            let restore = saved.ok().and_then(RestoreKey::new).ok_or_else(unreadable)?;
+            let restore = restore.only_adding(self.only_adds);
+            let key_id = states.id.to_string();
+            stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| unreadable())?;
+            let preview = restore.preview(records, self.keyring, regions.as_deref());
+            let restored = match preview.map_err(|_| unreadable())? {
+                Ok(restored) => restored,
+                Err(refusal) => {
+                    summary.skipped.push(SkippedKey { key_id, reason: refusal.to_string() });
+                    continue;
+                }
+            };
+            if restored.has_unfit_material {
+                let reason = UNFIT_MATERIAL.to_owned();
+                summary.skipped.push(SkippedKey { key_id: key_id.clone(), reason });
+            } else if restored.effect != RestoreEffect::Destroyed {
+                summary.change_times_ms.insert(key_id.clone(), restore.change_times_ms());
+            }
+            let is_new = match restored.effect {
+                RestoreEffect::Created => true,
+                RestoreEffect::Extended => false,
+                RestoreEffect::Unchanged | RestoreEffect::Destroyed => continue,
+            };
+            summary.missing_accounts.extend(restored.missing_account);
+            summary.keys.push(KeySummary {
+                key_id,
+                is_new,
+                is_replayed: false,
+                is_disabled: restored.is_disabled,
+                is_rotation_undone: restored.is_rotation_undone,
+                versions: restored.versions,
+                saved_ms: saved_ms[states.last_position],
+            });
+        }
+        let source_ms = self.opened.summary.time_ms;
+        summary.stored_keys = stored_keys.finish(source_ms).map_err(|_| unreadable())?;
+        for (id, reason) in &summary.stored_keys.skipped {
+            summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
+        }
+        Ok(())
+    }
+
+    fn stored_key_requests(
+        &self,
+        entries: &[JournalEntry],
+    ) -> Result<Vec<RestoreStoredKey>, RecoverError> {
+        let mut requests = Vec::new();
+        for states in group_by_key(entries, entry_stored_key) {
+            let saved = states.entries.iter().map(|it| SavedStoredKey::decrypt(it, self.keyring));
+            let saved: Result<Vec<_>, _> = saved.collect();
+            let restore = saved.ok().and_then(RestoreStoredKey::new).ok_or_else(unreadable)?;
+            requests.push(restore.only_adding(self.only_adds));
+        }
+        Ok(requests)
+    }
+
+    /// The allowed regions after the recovery. `None`: every region.
+    fn regions(&self) -> Result<Option<Vec<String>>, RecoverError> {
+        let Some(placement) = &self.opened.summary.terms.placement else { return Ok(None) };
+        let added = self.add_region.map(AsRef::<str>::as_ref);
+        Ok(Some(match added.filter(|added| !placement.allows(added)) {
+            Some(added) => placement.with_region(added)?.to_record().regions,
+            None => placement.to_record().regions,
+        }))
+    }
+}
+
+pub(super) fn unreadable() -> RecoverError {
+    RecoverError::NotInitialized("readable keys")
+}

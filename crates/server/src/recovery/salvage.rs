@@ -1,0 +1,209 @@
+//! *Salvage*: takes the keys and stored keys out of what no replay reaches. That is the objects behind
+//! a gap, those of other histories, those that have only keys, and newer backups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_backup::{Journal, JournalFault, JournalObject, JournalProblem};
+use conclave_kms::journal::SavedKey;
+use conclave_proto::record::{JournalEntry, JournalRecord, LogRange, StagedKeys};
+use conclave_replica::recovery::{Source, read_keeping};
+use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp};
+
+use crate::data_dir::files::FORMAT;
+use crate::recovery::error::RecoverError;
+use crate::recovery::keyrings::Keyrings;
+use crate::recovery::locations::FoundBackup;
+
+/// The records that make up a saved key.
+const KINDS: [Kind; 5] = [Kind::Key, Kind::StoredKey, Kind::KeyPolicy, Kind::Alias, Kind::Account];
+
+/// Collects the saved states of keys, oldest first.
+pub(super) struct Salvage<'a> {
+    keyrings: Keyrings<'a>,
+    /// The records of the source.
+    own: &'a MemoryStore,
+    /// The last state of each record in the history that is being read.
+    latest: BTreeMap<RecordId, SavedRecord>,
+    pub(super) staged: StagedKeys,
+    /// The time of each entry in `staged`.
+    pub(super) saved_ms: Vec<u64>,
+    pub(super) problems: Vec<JournalProblem>,
+}
+
+struct SavedRecord {
+    record: JournalRecord,
+    parent: Option<RecordId>,
+    time_ms: u64,
+    /// Of a key: the versions that have their material.
+    versions: u32,
+}
+
+impl<'a> Salvage<'a> {
+    pub(super) fn new(keyrings: Keyrings<'a>, own: &'a MemoryStore) -> Self {
+        let staged = StagedKeys { format: FORMAT, ..StagedKeys::default() };
+        Self {
+            keyrings,
+            own,
+            latest: BTreeMap::new(),
+            staged,
+            saved_ms: Vec::new(),
+            problems: Vec::new(),
+        }
+    }
+
+    /// Reads `objects`, and the newest usable one of `backups` in each history. The keys of the newest
+    /// history count as the newest, whatever its log indexes.
+    pub(super) async fn read(
+        &mut self,
+        mut objects: Vec<JournalObject>,
+        backups: &[&FoundBackup<'_>],
+    ) {
+        objects.sort_by_key(|object| object.name);
+        let mut histories: BTreeSet<_> = objects.iter().map(|it| it.recovery_ms).collect();
+        histories.extend(backups.iter().map(|it| it.recovery_ms));
+        for history in histories {
+            let mut complete = Journal::default();
+            for object in objects.extract_if(.., |it| it.recovery_ms == history) {
+                if self.add_object(&object).await {
+                    complete.objects.push(object);
+                } else {
+                    let JournalObject { name, backup, operator_generation: generation, .. } =
+                        object;
+                    self.problems.push(JournalFault::Undecryptable { backup, generation }.of(name));
+                }
+            }
+            self.staged.objects.extend(complete.unbroken_ranges());
+            let backups: Vec<_> =
+                backups.iter().copied().filter(|it| it.recovery_ms == history).collect();
+            self.add_newest_backup(&backups).await;
+            self.end_history();
+        }
+    }
+
+    /// Returns whether all records of the object were usable.
+    async fn add_object(&mut self, object: &JournalObject) -> bool {
+        let mut is_complete = true;
+        for entry in &object.keys {
+            match self.keyrings.reencrypt_entry(entry, object).await {
+                Some(entry) => {
+                    self.push(entry.records, object.time_ms);
+                    self.require_level(object.feature_level);
+                }
+                None => is_complete = false,
+            }
+        }
+        if let Some(span) = &object.span {
+            self.keyrings.add_object(object, span);
+            self.require_level(object.feature_level);
+            for change in &span.changes {
+                is_complete &= self.add_change(change);
+            }
+        }
+        is_complete
+    }
+
+    fn add_change(&mut self, change: &SavedChange) -> bool {
+        // A destroyed key comes back disabled, and with its policy.
+        let destroys_key =
+            change.writes.iter().any(|it| it.record.kind() == Kind::Key && it.blob().is_none());
+        let mut is_complete = true;
+        for write in change.writes.iter().filter(|it| KINDS.contains(&it.record.kind())) {
+            match &write.op {
+                WriteOp::Put { blob, parent } => {
+                    is_complete &= self.put(write.record, blob, *parent, change.time.0)
+                }
+                WriteOp::Delete if destroys_key || write.record.kind() == Kind::StoredKey => {}
+                WriteOp::Delete => _ = self.latest.remove(&write.record),
+            }
+        }
+        is_complete
+    }
+
+    async fn add_newest_backup(&mut self, backups: &[&FoundBackup<'_>]) {
+        for backup in backups.iter().rev() {
+            let manifest = backup.signed.unauthenticated();
+            let fault = match self.add_backup(backup).await {
+                Ok(()) => {
+                    let first = backups[0].signed.unauthenticated().log_index;
+                    return self.staged.objects.push(LogRange { first, last: manifest.log_index });
+                }
+                Err(RecoverError::Share { .. } | RecoverError::TooFewShares { .. }) => {
+                    JournalFault::Undecryptable {
+                        backup: manifest.id.clone(),
+                        generation: manifest.operator_generation,
+                    }
+                }
+                Err(error) => JournalFault::Unreadable(error.to_string()),
+            };
+            self.problems.push(fault.of(format!("backups/{}.manifest", manifest.id)));
+        }
+    }
+
+    async fn add_backup(&mut self, backup: &FoundBackup<'_>) -> Result<(), RecoverError> {
+        let copy = self.keyrings.add_backup(backup).await?;
+        let source = Source::Snapshot { file: copy.snapshot(), audit: copy.audit_dir().to_owned() };
+        let records = read_keeping(&source, |kind| KINDS.contains(&kind)).await?.keys;
+        let time_ms = records.state().time().0;
+        self.require_level(records.feature_level());
+        for record in KINDS.into_iter().flat_map(|kind| records.list(kind, None, usize::MAX)) {
+            let has_later_state = self.latest.get(&record).is_some_and(|it| it.time_ms > time_ms);
+            if has_later_state || records.digest(&record) == self.own.digest(&record) {
+                continue;
+            }
+            let blob = records.blob(&record)?.unwrap_or_default();
+            if !self.put(record, &blob, records.parent(&record), time_ms) {
+                return Err(RecoverError::NotInitialized("readable keys"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the record is usable.
+    fn put(&mut self, id: RecordId, blob: &[u8], parent: Option<RecordId>, time_ms: u64) -> bool {
+        let Some(record) = self.keyrings.reencrypt_record(id, blob) else { return false };
+        let mut versions = 0;
+        if id.kind() == Kind::Key {
+            let entry = JournalEntry { records: vec![record.clone()] };
+            let Ok(key) = SavedKey::decrypt(&entry, self.keyrings.source) else { return false };
+            versions = key.versions_with_material();
+        }
+        // An earlier state matters only if the key has lost material since.
+        if let Some(earlier) =
+            self.latest.insert(id, SavedRecord { record, parent, time_ms, versions })
+            && earlier.versions > versions
+        {
+            self.push(vec![earlier.record], earlier.time_ms);
+        }
+        true
+    }
+
+    /// Turns the last states into entries: a key with its policy, its aliases and its account.
+    fn end_history(&mut self) {
+        let latest = std::mem::take(&mut self.latest);
+        let mut children = BTreeMap::<_, Vec<_>>::new();
+        let mut keys = Vec::new();
+        for (id, saved) in &latest {
+            match id.kind() {
+                Kind::Key | Kind::StoredKey => keys.push((*id, saved)),
+                _ => children.entry(saved.parent).or_default().push(saved.record.clone()),
+            }
+        }
+        keys.sort_by_key(|(_, saved)| saved.time_ms);
+        for (id, saved) in keys {
+            let mut records = vec![saved.record.clone()];
+            records.extend(children.remove(&Some(id)).unwrap_or_default());
+            let account = saved.parent.filter(|parent| parent.kind() == Kind::Account);
+            records.extend(account.and_then(|it| latest.get(&it)).map(|it| it.record.clone()));
+            self.push(records, saved.time_ms);
+        }
+    }
+
+    fn push(&mut self, records: Vec<JournalRecord>, time_ms: u64) {
+        self.staged.keys.push(JournalEntry { records });
+        self.saved_ms.push(time_ms);
+    }
+
+    fn require_level(&mut self, level: u32) {
+        self.staged.feature_level = self.staged.feature_level.max(level);
+    }
+}
