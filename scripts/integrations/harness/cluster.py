@@ -78,14 +78,24 @@ class Cluster:
         server.wait_until(lambda: _status(endpoint).get("has_quorum"))
 
     def wipe_and_restore(self, location: str, backup: str) -> None:
-        """Kills all nodes and deletes their data. The first node then serves alone, from the backup with this id."""
+        """The first node then serves alone, from the backup with this id."""
+        self.wipe()
+        self.restore(f"{location} --backup {backup}")
+
+    def wipe(self) -> None:
+        """Kills all nodes that have data, and deletes it."""
         for node in self.nodes:
-            self.kill(node)
-            shutil.rmtree(node.config.parent / "data")
+            if (node.config.parent / "data").exists():
+                self.kill(node)
+                shutil.rmtree(node.config.parent / "data")
+
+    def restore(self, arguments: str) -> Any:
+        """Restores and opens the first node, and returns the report."""
         node = self.nodes[0]
-        run(f"conclave backup restore {location} --backup {backup} --config {node.config} --yes {self.share_flags}")
+        report = conclave(f"backup restore {arguments} --config {node.config} --yes {self.share_flags}")
         node.start()
         run(f"conclave recover finish --endpoints https://{node.api} {self.share_flags}")
+        return report
 
     def create_principal(self, name: str, *roles: str, statements: object = None) -> dict[str, str]:
         """Returns the variables to act as the principal. With `statements`, the principal gets a role of its name."""

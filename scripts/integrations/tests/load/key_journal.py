@@ -1,8 +1,8 @@
 """Measures the mode `follow` of the key journal, on three nodes with SeaweedFS as their repository.
 
-The time until a version is saved runs from the audit entry that made it to the entry SaveKeys for its key, in cluster
-time. Fails if the 99th percentile reaches 5 s, or if every run of Encrypt with the journal is slower than every run
-without it.
+The time until a change is saved runs from its audit entry to the entry SaveKeys that confirms its log index, in cluster
+time. Fails if the 99th percentile reaches 2 s, or if Encrypt keeps less than 0.97 of its rate, as the median over
+pairs of neighbouring runs.
 """
 
 import argparse
@@ -12,14 +12,17 @@ import os
 import statistics
 import sys
 import time
+from collections import deque
 from pathlib import Path
+from typing import Any
 
 from integrations import sandbox
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.tests.support import backup_store
 from integrations.tests.support.backup_store import BackupStore, wait_until_saved
 
-P99_MS_MAX = 5000
+P99_MS_MAX = 2000
+RATIO_MIN = 0.97
 ENTRIES_MAX = 1_000_000
 # Not a divisor of a second, so that the versions meet every phase of the leader's loop.
 SINGLE_PAUSE_SECS = 0.037
@@ -30,11 +33,11 @@ def launch() -> None:
     parser = argparse.ArgumentParser(prog="scripts/benchmarks/key-journal", description=__doc__)
     parser.add_argument("--single", type=int, default=100, help="keys that are created and rotated one at a time")
     parser.add_argument("--burst", type=int, default=10_000, help="the least number of keys in the burst")
-    parser.add_argument("--rounds", type=int, default=4, help="runs of Encrypt in each mode")
+    parser.add_argument("--rounds", type=int, default=20, help="runs of Encrypt in each mode")
     parser.add_argument("--clients", type=int, default=32, choices=range(1, 257), metavar="1..256")
     settings = vars(parser.parse_args())
-    if not (1 <= settings["single"] <= 10_000 and 1 <= settings["burst"] <= 50_000 and 3 <= settings["rounds"] <= 20):
-        parser.error("give 1 to 10000 single keys, a burst of 1 to 50000, and 3 to 20 rounds")
+    if not (1 <= settings["single"] <= 10_000 and 1 <= settings["burst"] <= 50_000 and 3 <= settings["rounds"] <= 99):
+        parser.error("give 1 to 10000 single keys, a burst of 1 to 50000, and 3 to 99 rounds")
     sandbox.run_benchmark(__spec__.name, settings, ["weed"])
 
 
@@ -77,8 +80,9 @@ def main() -> None:
     print("\n| mode | Encrypts/s, median | slowest run | fastest run |\n|---|---:|---:|---:|")
     for mode, runs in rates.items():
         print(f"| {mode} | {statistics.median(runs):,.0f} | {min(runs):,.0f} | {max(runs):,.0f} |")
-    print(f"\nfollow against off: {statistics.median(rates['follow']) / statistics.median(rates['off']):.2f}")
-    if max(rates["follow"]) < min(rates["off"]):
+    ratio = statistics.median(on / off for on, off in zip(rates["follow"], rates["off"], strict=True))
+    print(f"\nfollow against off: {ratio:.2f}")
+    if ratio < RATIO_MIN:
         misses.append("the rate of Encrypt")
     if misses:
         sys.exit("Beyond the limit: " + "; ".join(misses))
@@ -102,15 +106,17 @@ def read_delays_ms() -> list[int]:
     entries = []
     for action in ("CreateKey", "RotateKeyOnDemand", "SaveKeys"):
         entries += audit(f"--action {action} --outcome success --limit {ENTRIES_MAX} --timeout 300")
-    saved_ms: dict[str, int] = {}
+    waiting: deque[Any] = deque()
     delays = []
-    for entry in sorted(entries, key=lambda entry: entry["index"], reverse=True):
-        if entry["action"] == "SaveKeys":
-            ids = next(pair["value"] for pair in entry["parameters"] if pair["name"] == "KeyIds")
-            saved_ms.update(dict.fromkeys(ids.split(","), entry["time_ms"]))
-        else:
-            delays.append(saved_ms[entry["resources"][0].rpartition("/")[2]] - entry["time_ms"])
-    return delays[::-1]
+    for entry in sorted(entries, key=lambda entry: entry["index"]):
+        if entry["action"] != "SaveKeys":
+            waiting.append(entry)
+            continue
+        saved_index = next(int(pair["value"]) for pair in entry["parameters"] if pair["name"] == "LogIndex")
+        while waiting and waiting[0]["log_index"] <= saved_index:
+            delays.append(entry["time_ms"] - waiting.popleft()["time_ms"])
+    assert not waiting, f"{len(waiting)} changes were never confirmed"
+    return delays
 
 
 if __name__ == "__main__":

@@ -88,11 +88,7 @@ def main() -> None:
     run(f"conclave backup verify {LOCATION}")
     cluster.wipe_and_restore(LOCATION, backup)
 
-    new = [generated, imported, pair, late]
-    assert app.state(old) == "Enabled"
-    assert [app.state(key) for key in new] == ["Disabled"] * len(new)
-    for key in new:
-        app.kms.enable_key(KeyId=key)
+    assert {app.state(key) for key in (old, generated, imported, pair, late)} == {"Enabled"}
     for request, plaintext in app.ciphertexts:
         assert app.kms.decrypt(**request)["Plaintext"] == plaintext, request["KeyId"]
     assert app.kms.describe_key(KeyId="alias/late")["KeyMetadata"]["Arn"] == generated

@@ -3,6 +3,8 @@
 import json
 import os
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import boto3
@@ -45,6 +47,28 @@ class BackupStore:
 
     def kill(self) -> None:
         self._server.stop(signal.SIGKILL)
+
+    @contextmanager
+    def hanging(self) -> Iterator[None]:
+        self._server.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._server.process.send_signal(signal.SIGCONT)
+
+    def names(self) -> set[str]:
+        listed = self.s3.list_objects_v2(Bucket=BUCKET, Prefix="eu/")["Contents"]
+        return {item["Key"].removeprefix("eu/") for item in listed}
+
+    def read(self, name: str) -> bytes:
+        return bytes(self.s3.get_object(Bucket=BUCKET, Key=f"eu/{name}")["Body"].read())
+
+    def write(self, name: str, content: bytes | None) -> None:
+        """`None` deletes the object."""
+        if content is None:
+            self.s3.delete_object(Bucket=BUCKET, Key=f"eu/{name}")
+        else:
+            self.s3.put_object(Bucket=BUCKET, Key=f"eu/{name}", Body=content)
 
     def _takes_objects(self) -> bool:
         try:

@@ -43,7 +43,7 @@ def main():
         client.destroy(destroyed)
         before = read_objects(client)
     wait_until_saved(cluster)
-    # This location has no journal, so the backup alone must bring everything back.
+    # No change follows, so the backup alone must bring everything back.
     backup = conclave("backup create --to manual")["id"]
 
     save_outputs(before)
