@@ -14,15 +14,13 @@
 //! cannot send a proof, so only a few calls, such as Unseal and Status, accept a sealed node.
 
 mod earlier_id;
+mod preference;
 mod readiness;
 
 use std::{
     future::Future,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::{Duration, Instant},
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
 };
 
 use conclave_pki::{
@@ -44,9 +42,9 @@ use crate::{
     reply::Reply,
     request_id::RequestId,
     retry::{CallKind, Repetition, RetryState},
-    routing::balance::{Health, order_nodes},
+    routing::balance::Health,
     routing::node::{Links, Node},
-    routing::survey::{SurveyTimer, find_faster_node},
+    routing::survey::SurveyTimer,
     session::{SessionConfig, SessionCredentials},
 };
 
@@ -437,41 +435,6 @@ impl Client {
     /// The id of [`Client::with_request_id`], or else a new id.
     pub(crate) fn next_request_id(&self) -> RequestId {
         self.request_id.clone().unwrap_or_else(RequestId::random)
-    }
-
-    /// The node indexes for one round of attempts: the pinned node, or all nodes with the preferred
-    /// node first. A balanced client follows [`order_nodes`].
-    fn node_order(&self) -> Vec<usize> {
-        let count = self.nodes.list.len();
-        let preferred = self.nodes.preferred.load(Ordering::Relaxed);
-        match self.pinned {
-            Some(node) => vec![node],
-            None if self.is_balanced => {
-                let nodes = self.nodes.list.iter();
-                let distances: Vec<_> = nodes.map(|node| node.health().distance()).collect();
-                order_nodes(&distances, self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed))
-            }
-            None => (0..count).map(|offset| (preferred + offset) % count).collect(),
-        }
-    }
-
-    /// Prefers the node that has answered after a failure, and looks for a faster node after slow
-    /// calls. A first attempt leaves the preference alone, because a survey may have just changed it.
-    fn record_response(&self, node: usize, retries: &RetryState) {
-        let is_fixed = self.pinned.is_some() || self.is_balanced;
-        if is_fixed || retries.attempts > 0 {
-            return self.nodes.preferred.store(node, Ordering::Relaxed);
-        }
-        let mut survey = self.nodes.survey.lock();
-        if self.nodes.list.len() > 1 && survey.record_call(retries.elapsed(), Instant::now()) {
-            let nodes = Arc::clone(&self.nodes);
-            tokio::spawn(async move {
-                let links: Vec<_> = nodes.list.iter().map(|node| node.link(false)).collect();
-                if let Some(faster) = find_faster_node(&links, node).await {
-                    nodes.preferred.store(faster, Ordering::Relaxed);
-                }
-            });
-        }
     }
 
     /// Waits until a running attempt decides the call. Returns `None` when the attempt at node

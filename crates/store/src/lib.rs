@@ -26,7 +26,6 @@
 //! invalid input, and [`snapshot`] with [`restore`].
 
 mod audit_start;
-mod change;
 pub mod command;
 pub mod digest;
 mod effects;
@@ -38,6 +37,7 @@ pub mod newest_key_version;
 pub mod public;
 mod replay;
 pub mod restore;
+mod saved_change;
 mod segment;
 pub mod snapshot;
 pub mod state;
@@ -46,7 +46,6 @@ mod txn;
 pub mod view;
 
 pub use audit_start::AuditStart;
-pub use change::{ReplayError, SavedChange, Saving};
 pub use command::{CheckedCommand, FEATURE_LEVEL, Fatal};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
 pub use effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
@@ -54,13 +53,13 @@ pub use id::{ChildSet, Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs
 pub use limits::MAX_GUARDS_PER_TXN;
 pub use memory::MemoryStore;
 pub use restore::{RestoreError, Restorer};
+pub use saved_change::{ReplayError, SavedChange, Saving};
 pub use segment::SegmentPosition;
 pub use snapshot::SnapshotError;
 pub use state::State;
-pub use tables::uses::LastUse;
 pub use txn::batch::{BatchBuilder, PushError};
 pub use txn::body::{BodyError, TxnBody, member_change};
 pub use txn::guard::FailedGuard;
 pub use txn::outcome::{Outcome, OutcomeError, Rejection};
 pub use txn::write::{RecordUse, Write, WriteOp};
-pub use view::{ReadError, View};
+pub use view::{LastUse, ReadError, View};

@@ -102,6 +102,14 @@ pub fn read_message<M: Message + Default>(
     read_with(view, id, decode)
 }
 
+/// Reads any record as it is stored, for a caller that copies or decrypts it.
+pub fn read_bytes(
+    view: &(impl View + ?Sized),
+    record: RecordId,
+) -> Result<Option<Vec<u8>>, ReadError> {
+    read_with(view, record, |blob| Some(blob.to_vec()))
+}
+
 /// Reads any record through `parse`, which returns `None` for a malformed blob.
 pub fn read_with<T>(
     view: &(impl View + ?Sized),

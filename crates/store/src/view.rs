@@ -6,7 +6,18 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use crate::{BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, RecordId};
+use crate::{BlobDigest, ChildSet, GuardDigest, Kind, LogIndex, RecordId, TimeMs};
+
+/// The most recent committed [`RecordUse`](crate::RecordUse) of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastUse {
+    /// Cluster time of the commit.
+    pub time: TimeMs,
+    /// The operation, as numbered by the KMS layer.
+    pub operation: u32,
+    /// The index of the txn's entry in the audit chain.
+    pub audit_index: u64,
+}
 
 /// A consistent view of the applied state.
 ///

@@ -1,5 +1,6 @@
 //! The services that all commands share: clients for the cluster, and output.
 
+mod client_options;
 mod destination;
 mod profiles;
 pub(crate) mod progress;
@@ -11,28 +12,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{
     future::Future,
     io::{self, IsTerminal, Write},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Once, OnceLock},
     time::Duration,
 };
 
 use conclave_audit::VerifierKey;
 use conclave_client::settings::{self, variables};
-use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure, SessionConfig};
+use conclave_client::{Client, Endpoint, EndpointFailure, SessionConfig};
 use conclave_pki::{TlsFiles, TlsMaterial, TrustedCas, domain::DomainId};
-use futures::future::join_all;
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
+pub(crate) use self::client_options::ClientOptions;
 use self::destination::{Destination, load_profiles};
 pub(crate) use self::profiles::{Profile, Profiles};
 use self::progress::{SPINNER_AFTER, SPINNERS};
 pub(crate) use self::signals::StopSignals;
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
 use crate::output::{Format, stderr, stdout_for_json, stdout_for_text};
-use crate::tls_files::{
-    Fallback, has_previous, have_common_file, load_tls, read_tls, reload_forever,
-};
+use crate::tls_files::{Fallback, has_previous, have_common_file, load_tls, reload_forever};
 use crate::{error::CliError, files::read_pem, recovery_file, service};
 
 /// Creates clients and prints results as the global options specify.
@@ -426,69 +425,6 @@ impl App {
             cert: given(&self.global.client_cert, "CONCLAVE_CLIENT_CERT", "client-cert")?,
             key: given(&self.global.client_key, "CONCLAVE_CLIENT_KEY", "client-key")?,
         })
-    }
-}
-
-/// The settings that the clients of all domains share.
-pub(crate) struct ClientOptions<'a> {
-    pub(crate) timeout: Duration,
-    /// Each line of the file names its domain, so the domains can share the file.
-    pub(crate) recovery_file: Option<&'a Path>,
-}
-
-impl ClientOptions<'_> {
-    /// A client for each profile, in order, with a recovery time of its own. A profile with unusable
-    /// TLS files fails only its own calls, until a reload finds good files.
-    ///
-    /// # Errors
-    /// If no profile is usable.
-    pub(crate) async fn clients_of(&self, profiles: &Profiles) -> Result<Vec<Client>, CliError> {
-        let mut clients = Vec::new();
-        let mut problems = Vec::new();
-        let loaded = join_all(profiles.iter().map(|profile| read_tls(&profile.tls))).await;
-        for (Profile { name, endpoints, domain_id, .. }, tls) in profiles.iter().zip(loaded) {
-            clients.push(match tls {
-                Ok(tls) => self.create(endpoints.clone(), Some(*domain_id), tls)?,
-                Err(error) => {
-                    let problem = format!("the profile {name} is unusable: {error}");
-                    let endpoints = endpoints.clone();
-                    let client = Client::awaiting_certificate(
-                        endpoints,
-                        *domain_id,
-                        self.timeout,
-                        &problem,
-                    )?;
-                    problems.push(problem);
-                    self.with_recovery_file(client, Some(*domain_id))?
-                }
-            });
-        }
-        if !problems.is_empty() && problems.len() == clients.len() {
-            return Err(CliError::Usage(problems.join("; ")));
-        }
-        Ok(clients)
-    }
-
-    /// A client with exactly these settings, whatever the variables and the profiles say.
-    pub(crate) fn create(
-        &self,
-        endpoints: Vec<Endpoint>,
-        domain: Option<DomainId>,
-        tls: TlsMaterial,
-    ) -> Result<Client, CliError> {
-        let client = Client::new(ClientConfig { endpoints, domain, tls, timeout: self.timeout })?;
-        self.with_recovery_file(client, domain)
-    }
-
-    fn with_recovery_file(
-        &self,
-        client: Client,
-        domain: Option<DomainId>,
-    ) -> Result<Client, CliError> {
-        if let Some(path) = self.recovery_file {
-            recovery_file::attach(&client, path, domain)?;
-        }
-        Ok(client)
     }
 }
 

@@ -8,7 +8,7 @@ use conclave_backup::{Chain, JournalCoverage, JournalObject};
 use conclave_kms::journal::SavedKey;
 use conclave_proto::record::{JournalEntry, JournalRecord};
 use conclave_seal::{DomainId, Keyring, OperatorKeyRecord};
-use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, public};
+use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, public};
 use zeroize::Zeroizing;
 
 use crate::recovery::error::RecoverError;
@@ -140,7 +140,7 @@ impl Replay {
         summary.keys.sort_by_key(|key| (!key.is_replayed, key.is_replayed.then_some(key.saved_ms)));
         for record in stored_keys {
             // A re-encryption rewrites a stored key without a change.
-            match (before.blob(&record)?, after.blob(&record)?) {
+            match (public::read_bytes(before, record)?, public::read_bytes(after, record)?) {
                 (None, Some(_)) => summary.stored_keys.created += 1,
                 (Some(old), Some(new)) => {
                     let old =
@@ -195,7 +195,7 @@ fn read_key(
     keyring: &Keyring,
     record: RecordId,
 ) -> Result<Option<SavedKey>, RecoverError> {
-    let Some(blob) = records.blob(&record)? else { return Ok(None) };
-    let records = vec![JournalRecord { id: record.to_bytes().to_vec(), blob: blob.to_vec() }];
+    let Some(blob) = public::read_bytes(records, record)? else { return Ok(None) };
+    let records = vec![JournalRecord { id: record.to_bytes().to_vec(), blob }];
     SavedKey::decrypt(&JournalEntry { records }, keyring).map(Some).map_err(|_| unreadable())
 }

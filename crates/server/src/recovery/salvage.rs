@@ -7,7 +7,7 @@ use conclave_backup::{Journal, JournalFault, JournalObject, JournalProblem};
 use conclave_kms::journal::SavedKey;
 use conclave_proto::record::{JournalEntry, JournalRecord, LogRange, StagedKeys};
 use conclave_replica::recovery::{Source, read_keeping};
-use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp};
+use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp, public};
 
 use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
@@ -150,7 +150,7 @@ impl<'a> Salvage<'a> {
             if has_later_state || records.digest(&record) == self.own.digest(&record) {
                 continue;
             }
-            let blob = records.blob(&record)?.unwrap_or_default();
+            let blob = public::read_bytes(&records, record)?.unwrap_or_default();
             if !self.put(record, &blob, records.parent(&record), time_ms) {
                 return Err(RecoverError::NotInitialized("readable keys"));
             }

@@ -11,7 +11,8 @@ use conclave_crypto::sha256;
 
 use crate::tables::child_sets::ChildSets;
 use crate::tables::merkle::{IdRange, MerkleTree};
-use crate::tables::uses::{LastUse, LastUses};
+use crate::tables::uses::LastUses;
+use crate::view::LastUse;
 use crate::{BlobDigest, Kind, RecordId, Saving};
 
 const STATE_TAG: &[u8] = b"conclave/store/state/v2";

@@ -8,18 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::tables::merkle::{IdRange, MerkleTree};
-use crate::{RecordId, TimeMs};
-
-/// The most recent committed [`RecordUse`](crate::RecordUse) of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastUse {
-    /// Cluster time of the commit.
-    pub time: TimeMs,
-    /// The operation, as numbered by the KMS layer.
-    pub operation: u32,
-    /// The index of the txn's entry in the audit chain.
-    pub audit_index: u64,
-}
+use crate::{LastUse, RecordId};
 
 #[derive(Clone, Debug)]
 pub(crate) struct LastUses {

@@ -247,14 +247,14 @@ pub fn channel_ahead(
     ahead: Duration,
 ) -> tonic::transport::Channel {
     #[derive(Debug)]
-    struct Ahead(Duration);
-    impl TimeProvider for Ahead {
+    struct ShiftedClock(Duration);
+    impl TimeProvider for ShiftedClock {
         fn current_time(&self) -> Option<UnixTime> {
             Some(UnixTime::since_unix_epoch(unix_time() + self.0))
         }
     }
     let mut config = tls(Some(certificate), ca, b"h2");
-    Arc::make_mut(&mut config).time_provider = Arc::new(Ahead(ahead));
+    Arc::make_mut(&mut config).time_provider = Arc::new(ShiftedClock(ahead));
     channel_with_proof(address, config, None)
 }
 

@@ -85,9 +85,9 @@ impl Batch {
             content.format = CHANGES_FORMAT;
             content.time_ms = view.state().time().0;
             content.operator_key =
-                view.blob(&public::OPERATOR_KEY.id)?.unwrap_or_default().to_vec();
+                public::read_bytes(&view, public::OPERATOR_KEY.id)?.unwrap_or_default();
             content.wrapped_domain_keys =
-                view.blob(&public::DOMAIN_KEYS.id)?.unwrap_or_default().to_vec();
+                public::read_bytes(&view, public::DOMAIN_KEYS.id)?.unwrap_or_default();
         }
         let confirmed = terms.read_chain(&view)?;
         let damage = confirmed.and_then(|chain| chain.damage);
