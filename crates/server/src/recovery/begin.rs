@@ -152,6 +152,7 @@ async fn write_domain(
         add_region: added_region.clone(),
         accept_audit_loss: target.options.accept_audit_loss && lost_audit.is_some(),
         lossless: verdict == Some(&Verdict::Lossless),
+        migrated: target.options.is_migration,
         keys_sha256,
         replayed: replay.map(|it| ReplayedChanges {
             log_index: it.log_index,

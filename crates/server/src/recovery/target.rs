@@ -24,6 +24,8 @@ pub struct RecoveryOptions {
     pub add_region: Option<RegionName>,
     /// The domain gives up [`SourceSummary::lost_audit`].
     pub accept_audit_loss: bool,
+    /// The source is a migrated domain, whose last uses of keys stay valid.
+    pub is_migration: bool,
     /// The changes and keys that the key journal adds to the source.
     pub saved_keys: Option<Arc<SavedKeys>>,
 }

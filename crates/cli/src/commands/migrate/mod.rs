@@ -235,7 +235,11 @@ async fn store(
         true => shares::read_shares(share_paths)?,
         false => texts().map(Into::into).collect(),
     };
-    let options = RecoveryOptions { hold_clients: args.hold_clients, ..Default::default() };
+    let options = RecoveryOptions {
+        hold_clients: args.hold_clients,
+        is_migration: true,
+        ..Default::default()
+    };
     let created = recovery::begin(&source, &summary, &args.config, &stored, &options);
     Ok(app.wait("creating the data directory", created).await?)
 }

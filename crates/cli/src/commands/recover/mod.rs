@@ -73,7 +73,7 @@ impl RecoveryFlags {
             finalize_upgrade,
             add_region,
             accept_audit_loss,
-            saved_keys: None,
+            ..Default::default()
         }
     }
 }

@@ -76,8 +76,9 @@ impl RestoreStart {
         rejected.extend(
             recovered.rejected.iter().map(|it| LogRange { first: it.first, last: it.last }),
         );
-        let loses_uses =
-            !recovered.lossless && Feature::ContinuousBackup.is_in(view.feature_level());
+        let loses_uses = !recovered.lossless
+            && !recovered.migrated
+            && Feature::ContinuousBackup.is_in(view.feature_level());
         let restores = JournalRestores {
             covered: covered.into_ranges(),
             pending_sha256,
