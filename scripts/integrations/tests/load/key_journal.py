@@ -73,9 +73,14 @@ def main() -> None:
             misses.append(name)
 
     rates: dict[str, list[float]] = {"follow": [], "off": []}
+    current = None
     for number in range(settings["rounds"]):
         for mode in list(rates)[:: -1 if number % 2 else 1]:
-            set_mode(cluster, mode)
+            if mode != current:
+                set_mode(cluster, mode)
+                current = mode
+                # Not counted, because the leader scrubs the whole snapshot once after the journal is turned on.
+                bench(f"{keys[0]} {clients}")
             rates[mode].append(bench(f"{keys[0]} {clients}"))
     print("\n| mode | Encrypts/s, median | slowest run | fastest run |\n|---|---:|---:|---:|")
     for mode, runs in rates.items():
