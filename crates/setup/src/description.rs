@@ -69,7 +69,7 @@ pub struct Description {
     pub balancer: Option<Balancer>,
     /// The issuing CA, the issuers and the first accounts.
     pub terms: Terms,
-    /// The settings of all nodes, with the sections `seal` and `backup`.
+    /// The settings of all nodes, with the sections `seal`, `backup` and `audit`.
     pub(crate) settings: Table,
 }
 
@@ -161,7 +161,7 @@ impl Description {
         let terms = Terms::parse(raw.issuing_ca, raw.issuers, raw.accounts, &first)?;
         let ports = raw.ports.or(PORTS_DEFAULT);
         let nodes = raw.nodes.into_iter().map(|node| parse_node(node, ports));
-        let description = Self {
+        let mut description = Self {
             cluster: parse_value("cluster", &raw.cluster)?,
             domain_name: raw.domain_name,
             account: raw.account,
@@ -174,6 +174,9 @@ impl Description {
             terms,
             settings: join_settings("settings", raw.settings, raw.seal, raw.backup)?,
         };
+        if let Some(audit) = raw.audit {
+            join_audit(&mut description.settings, audit)?;
+        }
         description.check_names()?;
         description.check_addresses()?;
         description.check_regions()?;
@@ -277,6 +280,7 @@ struct RawDescription {
     issuers: BTreeMap<String, RawIssuer>,
     #[serde(default)]
     accounts: BTreeMap<String, RawAccount>,
+    audit: Option<Table>,
     seal: Option<Table>,
     backup: Option<Table>,
     #[serde(default)]
@@ -403,4 +407,17 @@ fn join_settings(
         }
     }
     Ok(settings)
+}
+
+/// Adds `[audit]` to `settings.audit`, which may hold other fields of the same section.
+fn join_audit(settings: &mut Table, audit: Table) -> Result<(), SetupError> {
+    let section = settings.entry("audit").or_insert_with(|| Table::new().into());
+    let Some(section) = section.as_table_mut() else {
+        return refuse("settings.audit: write a table");
+    };
+    if let Some(name) = audit.keys().find(|name| section.contains_key(name.as_str())) {
+        return refuse(format!("settings: remove `audit.{name}`, which comes from [audit]"));
+    }
+    section.extend(audit);
+    Ok(())
 }

@@ -4,6 +4,7 @@
 //! the reference. A [`SetupFile`] carries the configuration and the certificates of one node to
 //! its machine, and holds no secret.
 
+mod archive;
 mod description;
 mod host;
 mod node_config;
@@ -13,6 +14,7 @@ mod terms;
 mod text;
 mod tool_config;
 
+pub use archive::check_archive;
 pub use description::{Balancer, Client, DESCRIPTION_BYTES_MAX, Description, MONITOR, Node, Ports};
 pub use host::Host;
 pub use node_config::{

@@ -75,7 +75,7 @@ pub fn backup_layout(description: &Description) -> BackupLayout {
 }
 
 /// The common settings with the node's own, and with the node's name in place of the placeholder.
-fn settings_of(description: &Description, node: &Node) -> Table {
+pub(crate) fn settings_of(description: &Description, node: &Node) -> Table {
     let mut settings = description.settings.clone();
     merge(&mut settings, &node.settings);
     settings.iter_mut().for_each(|(_, value)| insert_name(value, node.name.as_ref()));

@@ -64,9 +64,15 @@ fn review_setting(key: &str, value: &Value, warnings: &mut Vec<String>) {
                     "{key}: the braces stay as written; the only placeholder is {NAME_PLACEHOLDER}"
                 ));
             }
-            if key == "backup.to" && !text.starts_with('/') && !text.contains("://") {
+            let is_location = matches!(key, "backup.to" | "audit.archive_to");
+            if is_location && !text.starts_with('/') && !text.contains("://") {
                 warnings.push(format!(
                     "{key}: is relative to the node's configuration, where the packaged service cannot write; give an absolute path"
+                ));
+            }
+            if key == "audit.archive_to" && text.starts_with('/') {
+                warnings.push(format!(
+                    "{key}: mount the same directory on every machine, let the node's user write to it, and add it to ReadWritePaths with `systemctl edit conclave`"
                 ));
             }
         }
@@ -193,6 +199,8 @@ mod tests {
             ("{node}", "{name}", "backup.to: the braces stay"),
             ("\"/backups", "\"s3://backups", "leaves the key journal off"),
             ("\"/backups", "\"backups", "give an absolute path"),
+            ("backup.to", "audit.archive_to = 'audit'\nbackup.to", "give an absolute path"),
+            ("backup.to", "audit.archive_to = '/audit'\nbackup.to", "ReadWritePaths"),
         ] {
             let warnings = review(&edited(from, to));
             assert!(matches!(&warnings[..], [only] if only.contains(expected)), "{warnings:?}");

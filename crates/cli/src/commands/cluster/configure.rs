@@ -7,7 +7,8 @@ use clap::Args;
 use conclave_pki::DAYS_MAX;
 use conclave_server::{Config, ConfigError};
 use conclave_setup::{
-    MONITOR, SetupFile, haproxy_config, node_config, prometheus_config, review, review_edits,
+    MONITOR, SetupFile, check_archive, haproxy_config, node_config, prometheus_config, review,
+    review_edits,
 };
 use serde_json::json;
 
@@ -36,6 +37,7 @@ pub(crate) struct ConfigureArgs {
 pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     let workspace = Workspace::load(&args.description)?;
     let description = &workspace.description;
+    check_archive(description).map_err(|error| workspace.refuse(error))?;
     let mut warnings = check_configs(&workspace)?;
     warnings.extend(review(description));
     let initial = workspace.load_initial_values()?;

@@ -1,5 +1,6 @@
 //! `conclave cluster`: from a description to running nodes.
 
+mod archive;
 mod description;
 mod first_start;
 mod install;
