@@ -82,11 +82,22 @@ resources:
     cpu: 500m
     memory: 512Mi
 
-# Kubernetes refuses a later change of these values. To grow a volume, edit its PersistentVolumeClaim.
+# Kubernetes refuses a later change of className and size. To grow a volume, edit its PersistentVolumeClaim.
 storage:
   # A class of block devices with the binding mode WaitForFirstConsumer. Default: the default class.
   className: ""
   size: 20Gi
+  # The size to which you have grown all volumes. Only audit.localGib depends on it.
+  grownTo: ""
+
+# Without an archive, the audit log grows until the volumes are full; see docs/guides/audit-archive.md.
+audit:
+  # "s3://BUCKET/PREFIX" with the AWS_* variables in extraEnv, or a directory on a ReadWriteMany volume in
+  # extraVolumeMounts. Needs [backup] in extraConfig, at another location.
+  archiveTo: ""
+  # The window of recent entries on each node, at least 0.01. A volume must hold twice as much, plus 2 GiB.
+  # Default: 40% of the volume if that fits, and at most 50. That is 8 for 20Gi.
+  localGib: null
 
 # The time that a process may take to answer its first probe. A sealed node answers, and may wait without a limit.
 startSecondsMax: 3600

@@ -7,6 +7,9 @@ from chart import CHART, NODES, guide_values, refusal, render, run, selects, tem
 PLACEHOLDERS = {f"KEY_OF_{node.upper()}": f"key-of-{node}" for node in NODES} | {"ID_OF_THE_SEALING_DOMAIN": "a" * 32}
 PEM = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n"
 BASE = [guide_values("values.yaml", PLACEHOLDERS), {"tls": {"ca": PEM}, "seal": {"ca": PEM}}]
+BACKUP = '[backup]\nto = "s3://store/backups"\n'
+SYSLOG = '[[audit.syslog]]\nname = "siem"\n'
+ARCHIVE = {"audit": {"archiveTo": "s3://store/backups-audit"}, "extraConfig": BACKUP}
 
 
 def pods_of(objects):
@@ -79,6 +82,46 @@ def check_address_families():
         assert {listener["listen"].rpartition(":")[0] for listener in listeners} == {address}
 
 
+def audit_section(*layers):
+    return tomllib.loads(render(*BASE, *layers)["ConfigMap", "conclave-n1"]["data"]["conclave.toml"]).get("audit")
+
+
+def check_archive():
+    """The window fits the volume. Values of older releases have no `audit`."""
+    assert audit_section() is None and audit_section({"audit": None}) is None
+    default = {"archive_to": ARCHIVE["audit"]["archiveTo"], "local_gib": 8}
+    mount = {"name": "audit", "mountPath": "/audit"}
+    for values, differences in [
+        ({}, {}),
+        ({"storage": {"size": "3000M"}}, {"local_gib": 0.39}),
+        ({"storage": {"size": "1Ti"}}, {"local_gib": 50}),
+        ({"audit": {"localGib": 9}}, {"local_gib": 9}),
+        ({"audit": {"localGib": 99}, "storage": {"grownTo": "200Gi"}}, {"local_gib": 99}),
+        ({"audit": {"archiveTo": "/audit/eu"}, "extraVolumeMounts": [mount]}, {"archive_to": "/audit/eu"}),
+        ({"nodes": {"n1": {"extraConfig": "[audit] # n1\nretention_days_min = 1"}}}, {"retention_days_min": 1}),
+        (
+            {"extraConfig": BACKUP + SYSLOG + "permits_archiving = true"},
+            {"syslog": [{"name": "siem", "permits_archiving": True}]},
+        ),
+    ]:
+        assert audit_section(ARCHIVE, values) == default | differences, values
+    for values, message in [
+        ({"audit": {"localGib": 9.01}}, "fits at most 9;"),
+        ({"audit": {"localGib": 0}}, "localGib"),
+        ({"audit": {"archiveTo": "", "localGib": 1}}, "needs audit.archiveTo"),
+        ({"audit": {"archiveTo": "audit"}}, "archiveTo"),
+        ({"audit": {"archiveTo": "/var/lib/conclave/audit"}}, "no writable volume"),
+        ({"audit": {"archiveTo": "s3://store/"}}, "overlaps the backups"),
+        ({"audit": {"archiveTo": "s3://store/backups/audit"}}, "overlaps the backups"),
+        ({"storage": {"size": "2Gi"}}, "too small"),
+        ({"extraConfig": "# [backup]\n"}, "needs scheduled backups"),
+        ({"extraConfig": BACKUP + SYSLOG}, "needs permits_archiving"),
+        ({"extraConfig": BACKUP + "[audit]\nlocal_gib = 1"}, "remove archive_to and local_gib"),
+    ]:
+        error = refusal(*template_command(*BASE, ARCHIVE, values))
+        assert message in error, f"{values}: {error}"
+
+
 def check_refusals():
     first_key = BASE[0]["nodes"]["n1"]["keyArn"]
     role = {"roleArn": "arn:aws:iam::111122223333:role/all"}
@@ -113,6 +156,8 @@ def main():
         print(f"ok  variant {name}: {len(objects)} objects")
     check_address_families()
     print("ok  every listener follows the value ipv6")
+    check_archive()
+    print("ok  the audit archive fits the volume and the other sections")
     check_refusals()
     print("ok  dangerous values are refused")
 

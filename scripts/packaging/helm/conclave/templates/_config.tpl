@@ -45,10 +45,7 @@ credentials = { source = "web-identity", role_arn = {{ quote $node.roleArn }}, t
 credentials = { source = "file", path = "/run/secrets/seal/credentials" }
 {{- end }}
 {{- end }}
-{{- range compact (list $values.extraConfig $node.extraConfig) }}
-
-{{ trim . }}
-{{- end }}
+{{- include "conclave.furtherSections" . }}
 {{- end }}
 
 {{/*

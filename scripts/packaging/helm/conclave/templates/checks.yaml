@@ -26,6 +26,22 @@
   {{- end }}
 {{- end }}
 
+{{- $audit := .Values.audit | default dict }}
+{{- if and $audit.localGib (not $audit.archiveTo) }}
+  {{- fail "audit.localGib needs audit.archiveTo" }}
+{{- end }}
+{{- if hasPrefix "/" ($audit.archiveTo | default "") }}
+  {{- $isMounted := false }}
+  {{- range .Values.extraVolumeMounts }}
+    {{- if and (not .readOnly) (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $audit.archiveTo))) }}
+      {{- $isMounted = true }}
+    {{- end }}
+  {{- end }}
+  {{- if not $isMounted }}
+    {{- fail "audit.archiveTo is on no writable volume of extraVolumeMounts; mount one that all pods share, or give an s3:// location" }}
+  {{- end }}
+{{- end }}
+
 {{- $owners := dict }}
 {{- $zones := dict }}
 {{- range $name, $node := .Values.nodes }}

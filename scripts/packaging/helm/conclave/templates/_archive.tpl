@@ -1,0 +1,60 @@
+{{/* The window in GiB. A volume holds twice the window, and 2 GiB for the reserve, the records and the Raft log. */}}
+{{- define "conclave.localGib" -}}
+{{- $size := .Values.storage.grownTo | default .Values.storage.size }}
+{{- $units := dict "M" 1000000 "G" 1000000000 "T" 1000000000000 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $gib := divf (mul (atoi (regexFind "^[0-9]+" $size)) (get $units (regexFind "[MGT]i?$" $size))) $units.Gi }}
+{{- $largest := divf (floor (mulf (divf (subf $gib 2) 2) 100)) 100 }}
+{{- if lt $largest 0.01 }}
+  {{- fail (printf "a volume of %s is too small for audit.archiveTo; give it at least 3Gi" $size) }}
+{{- end }}
+{{- $window := .Values.audit.localGib | default (minf 50 $largest (round (mulf $gib 0.4) 2)) | float64 }}
+{{- if gt $window $largest }}
+  {{- fail (printf "audit.localGib is %v, but a volume of %s fits at most %v; lower it, or grow the volumes and set storage.grownTo" $window $size $largest) }}
+{{- end }}
+{{- $window }}
+{{- end }}
+
+{{/* A node's extraConfig, with the settings of the archive. Takes `root` and `name`. */}}
+{{- define "conclave.furtherSections" -}}
+{{- $values := .root.Values }}
+{{- $text := "" }}
+{{- range compact (list $values.extraConfig (get $values.nodes .name).extraConfig) }}
+  {{- $text = printf "%s\n\n%s" $text (trim .) }}
+{{- end }}
+{{- with ($values.audit | default dict).archiveTo }}
+  {{- include "conclave.checkArchive" (dict "archive" . "extraConfig" $text) }}
+  {{- $section := printf "[audit]\narchive_to = %s\nlocal_gib = %s" (quote .) (include "conclave.localGib" $.root) }}
+  {{- /* TOML allows each header only once. */}}
+  {{- $header := `(?m)^[ \t]*\[\s*audit\s*\]` }}
+  {{- if regexMatch $header $text }}
+    {{- $text = regexReplaceAllLiteral $header $text $section }}
+  {{- else }}
+    {{- $text = printf "\n\n%s%s" $section $text }}
+  {{- end }}
+{{- end }}
+{{- $text }}
+{{- end }}
+
+{{/* Refuses what would keep a restarted node from starting. Takes `archive` and `extraConfig`, and renders nothing. */}}
+{{- define "conclave.checkArchive" -}}
+{{- if regexMatch `(?m)^\s*(archive_to|local_gib)\s*=` .extraConfig }}
+  {{- fail "remove archive_to and local_gib from extraConfig; they come from audit.archiveTo and audit.localGib" }}
+{{- end }}
+{{- $hasBackup := false }}
+{{- range regexSplit `(?m)^\s*\[+\s*` .extraConfig -1 }}
+  {{- if regexMatch `^backup\s*\]` . }}
+    {{- $hasBackup = true }}
+    {{- $to := regexFind `(?m)^\s*to\s*=\s*["'][^"']+` . | regexFind `[^"']+$` }}
+    {{- $backups := printf "%s/" (clean $to) }}
+    {{- $archive := printf "%s/" (clean $.archive) }}
+    {{- if or (hasPrefix $backups $archive) (hasPrefix $archive $backups) }}
+      {{- fail (printf "audit.archiveTo overlaps the backups in %s; give each a location of its own" $to) }}
+    {{- end }}
+  {{- else if and (regexMatch `^audit\.syslog\s*\]` .) (not (regexMatch `(?m)^\s*permits_archiving\s*=\s*true` .)) }}
+    {{- fail "audit.archiveTo needs permits_archiving = true in each [[audit.syslog]] of extraConfig" }}
+  {{- end }}
+{{- end }}
+{{- if not $hasBackup }}
+  {{- fail "audit.archiveTo needs scheduled backups; add [backup] to extraConfig" }}
+{{- end }}
+{{- end }}
