@@ -111,6 +111,8 @@ class Machines:
                 cp "$home/.bashrc" "$root/root/"
             """, name=name, root=self.root(name), image=self.root("image"), home=self.home(name), user=USER)
         for name in SERVERS:
+            # Stands in for a network file system.
+            shell('mkdir -p "$shared" "$root/srv/shared"; mount --bind "$shared" "$root/srv/shared"', shared=self.layers / "shared", root=self.root(name))
             (self.cgroup / name).mkdir()
             subprocess.Popen(self._enter(name, ["env", "-i", "container=newcomer", "/lib/systemd/systemd", "--unit=multi-user.target"], self.cgroup / name),
                              stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, start_new_session=True)
