@@ -22,6 +22,7 @@
 //! - [`receipt`]: the proof that one entry is in the log.
 //! - [`event`]: the format for a SIEM.
 //! - [`aliases`]: the keys that each alias has named.
+//! - [`repeats`]: the further attempts of a request.
 //! - [`residency`]: where keys could have been, according to the entries.
 //! - [`subject`]: the callers with a token or with temporary credentials.
 //! - [`accounts`]: the accounts in an entry, and what a further account may read.
@@ -41,6 +42,7 @@ pub mod note;
 pub mod packed;
 pub mod parameters;
 pub mod receipt;
+pub mod repeats;
 pub mod residency;
 pub mod segment;
 pub mod subject;

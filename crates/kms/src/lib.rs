@@ -33,6 +33,7 @@
 //! An *operation* is a request that has passed TLS and parsing and that an open node decides. Every
 //! operation is audited.
 
+pub mod audit_filter;
 pub mod ciphertext;
 mod engine;
 mod model;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use conclave_api::caller::CallMeta;
 use conclave_api::grpc::metadata::{ATTEMPT_AGE_MS, REQUEST_ID};
+use conclave_kms::audit_filter::Filter;
 use conclave_proto::v1::{InitMember, ListAuditRequest};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::audit::filter::is_valid_audit_filter;
 use crate::config::{Config, is_host_port};
 use crate::data_dir::DataDir;
 use crate::membership::verify::check_nodes;
@@ -54,7 +54,7 @@ pub fn nodes(nodes: &[InitMember], max: usize) -> bool {
 
 /// Parses the filter of an audit listing.
 pub fn audit_filter(request: &ListAuditRequest) -> bool {
-    is_valid_audit_filter(request)
+    Filter::parse(request).is_ok()
 }
 
 /// Loads a data directory as at startup: the enrolment key, the domain and the shares.

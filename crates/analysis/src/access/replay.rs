@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_audit::action::AuditAction;
 use conclave_audit::aliases::AliasHistory;
 use conclave_audit::parameters::{PLAN_APPROVALS, parameter};
+use conclave_audit::repeats::RepeatDetector;
 use conclave_kms::access::MEMBER_REGION;
 use conclave_policy::{ConditionKey, Context};
 use conclave_proto::audit::{AccessCheck, Entry, Outcome};
@@ -21,7 +22,6 @@ use super::{
     reach::{Reach, Selection},
 };
 use crate::text::{escaped, indented, key_id, utc};
-use crate::usage::RepeatDetector;
 
 /// The decisions that a change would turn around.
 #[derive(Default)]

@@ -7,6 +7,7 @@ use conclave_audit::aliases::AliasHistory;
 use conclave_audit::parameters::{
     APPROVED_BY, MADE_WITH_SHARES, OPERATORS, SHARES, Step, parameter,
 };
+use conclave_audit::repeats::RepeatDetector;
 use conclave_proto::audit::{Entry, Outcome};
 
 use super::attention::Attention;
@@ -16,7 +17,7 @@ use crate::access::{Model, PolicyHistory};
 use crate::audit::outcome;
 use crate::drill::format_ms;
 use crate::text::utc;
-use crate::usage::{Coverage, RepeatDetector, Usage, baseline_start_ms};
+use crate::usage::{Coverage, Usage, baseline_start_ms};
 
 /// The parameters with the numbers of operator shares.
 const SHARE_PARAMETERS: [&str; 4] = [OPERATORS, APPROVED_BY, SHARES, MADE_WITH_SHARES];

@@ -5,12 +5,10 @@
 
 mod coverage;
 mod metrics;
-mod repeats;
 mod summary;
 mod unusual;
 
 pub use coverage::Coverage;
 pub use metrics::unusual_use_metrics;
-pub(crate) use repeats::RepeatDetector;
 pub use summary::{Usage, UsageFilter, UsageRow};
 pub use unusual::{UnusualFinding, UnusualKind, UnusualUse, baseline_start_ms, unusual_use};

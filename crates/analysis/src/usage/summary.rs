@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use conclave_audit::accounts::caller_account;
 use conclave_audit::action::Class;
+use conclave_audit::repeats::RepeatDetector;
 use conclave_audit::subject::session_role;
 use conclave_input::time::DAY_MS;
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
 
-use super::repeats::RepeatDetector;
 use crate::audit::outcome;
 use crate::table::Table;
 use crate::text::{date, key_id};

@@ -6,14 +6,14 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use conclave_api::error::{RequestError, unavailable};
+use conclave_api::error::{RequestError, invalid, unavailable};
 use conclave_audit::accounts::{self, AccountView};
 use conclave_audit::packed::{is_packed, unpack};
+use conclave_kms::audit_filter::Filter;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::v1::{AuditRange, ListAuditProgress, ListAuditResponse};
 use tokio::sync::mpsc;
 
-use crate::audit::filter::Filter;
 use crate::audit::read::decrypt_entry;
 use crate::audit::reader::AuditRead;
 use crate::execute::accounts::{find_further_account, has_further_accounts};
@@ -40,7 +40,7 @@ pub(crate) async fn stream_list(
     });
     match has_further_accounts(hosted) {
         true => filter.read_in(&first_account, view.as_ref().map(|view| view.account.as_str())),
-        false => filter.check_account(&first_account)?,
+        false => filter.check_account(&first_account).map_err(|error| invalid(error.0))?,
     }
     let filter = &filter;
     let size = hosted.replica.view().state().head().size;

@@ -4,7 +4,6 @@
 pub(crate) mod archive;
 pub(crate) mod cursors;
 pub(crate) mod export;
-pub(crate) mod filter;
 pub(crate) mod index;
 pub(crate) mod list;
 pub(crate) mod read;

@@ -15,6 +15,7 @@ use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::error::{RequestError, invalid, unavailable};
 use conclave_api::grpc::metadata::{client_of, connection_of, put_revision};
 use conclave_api::grpc::{SessionCall, client_caller};
+use conclave_kms::audit_filter::Filter;
 use conclave_kms::{AdminAction, ReadAudit, Request as KmsRequest};
 use conclave_proto::record::PublicKeys;
 use conclave_proto::v1::audit_server::Audit;
@@ -33,7 +34,6 @@ use super::route_scope::FurtherAccount;
 use crate::audit::archive::archive_audit;
 use crate::audit::cursors::target_settings;
 use crate::audit::export::stream_export;
-use crate::audit::filter::Filter;
 use crate::audit::list::stream_list;
 use crate::audit::read::audit_hash_at;
 use crate::audit::reader::{AuditRead, DISK_READS};
@@ -121,7 +121,7 @@ impl Audit for AuditApi {
         &self,
         request: Request<ListAuditRequest>,
     ) -> Result<Response<Self::ListStream>, Status> {
-        let filter = Filter::parse(request.get_ref())?;
+        let filter = Filter::parse(request.get_ref()).map_err(|error| invalid(error.0))?;
         let read = self.authorize_read(&request, false, 0, filter.parameters()).await?;
         Ok(read.respond(|read, send| async move { stream_list(&read, filter, &send).await }))
     }

@@ -1,17 +1,17 @@
-//! The filter of a listing.
+//! The filter of a listing of the audit log, on a node and in the archive.
 //!
 //! An empty listing reads as "this never happened". So the filter accepts a name in the spellings
 //! of policies, events and error messages, and refuses a value that cannot match.
 
 use std::sync::Arc;
 
-use conclave_api::error::{RequestError, invalid};
 use conclave_audit::action::ActionName;
 use conclave_audit::index::{MORE_RESOURCES_MAX, Query, ResourceName};
 use conclave_audit::subject::split_subject_name;
-use conclave_kms::KeyId;
 use conclave_proto::audit::Outcome;
 use conclave_proto::v1::ListAuditRequest;
+
+use crate::KeyId;
 
 /// Longest filter value, bytes.
 const FILTER_LEN_MAX: usize = 2_048;
@@ -19,18 +19,29 @@ const FILTER_LEN_MAX: usize = 2_048;
 const MORE_RESOURCES_LEN_MAX: usize = 32 << 10;
 
 /// The validated parameters of a listing.
-pub(crate) struct Filter {
-    pub(crate) first: u64,
-    pub(crate) limit: u64,
-    pub(crate) newest_first: bool,
-    pub(crate) wants_progress: bool,
-    pub(crate) query: Arc<Query>,
+pub struct Filter {
+    /// The index at which the search begins.
+    pub first: u64,
+    /// The maximum number of entries.
+    pub limit: u64,
+    /// Whether the search goes backwards.
+    pub newest_first: bool,
+    /// Whether the caller understands progress reports.
+    pub wants_progress: bool,
+    /// The conditions.
+    pub query: Arc<Query>,
     /// The texts are as the caller wrote them.
     request: ListAuditRequest,
 }
 
+/// The reason why no entry can match a filter.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidFilter(pub String);
+
 impl Filter {
-    pub(crate) fn parse(request: &ListAuditRequest) -> Result<Self, RequestError> {
+    /// Checks the limits, and expands each name to its spellings in the log.
+    pub fn parse(request: &ListAuditRequest) -> Result<Self, InvalidFilter> {
         let texts = [&request.principal, &request.action, &request.resource, &request.request_id];
         let more = &request.more_resources;
         if texts.into_iter().chain(more).any(|text| text.len() > FILTER_LEN_MAX) {
@@ -72,7 +83,7 @@ impl Filter {
 
     /// Adapts the filter to a domain with several accounts. `further_account` is the reader's,
     /// unless it is the first. An alias or a role without an ARN then means the reader's account.
-    pub(crate) fn read_in(&mut self, first_account: &str, further_account: Option<&str>) {
+    pub fn read_in(&mut self, first_account: &str, further_account: Option<&str>) {
         let own = further_account.unwrap_or(first_account);
         let mut names = Vec::new();
         for text in resources(&self.request).filter_map(|it| given(it)) {
@@ -94,7 +105,7 @@ impl Filter {
     }
 
     /// Refuses the ARN of a user or a role outside `account`, the domain's only account.
-    pub(crate) fn check_account(&self, account: &str) -> Result<(), RequestError> {
+    pub fn check_account(&self, account: &str) -> Result<(), InvalidFilter> {
         let texts = [&self.request.principal].into_iter().chain(resources(&self.request));
         match texts.filter_map(|it| split_iam_arn(it.trim())).find(|it| it.0 != account) {
             Some((other, _)) => Err(invalid(format!(
@@ -105,7 +116,7 @@ impl Filter {
     }
 
     /// The parameters in the audit entry of the listing.
-    pub(crate) fn parameters(&self) -> Vec<(String, String)> {
+    pub fn parameters(&self) -> Vec<(String, String)> {
         [
             ("principal", &self.request.principal),
             ("action", &self.request.action),
@@ -148,7 +159,7 @@ fn given(text: &str) -> Option<&str> {
     (!text.is_empty()).then(|| text.trim())
 }
 
-fn parse_action(text: &str) -> Result<ActionName, RequestError> {
+fn parse_action(text: &str) -> Result<ActionName, InvalidFilter> {
     ActionName::parse(text).ok_or_else(|| {
         invalid(
             "the filter takes a single action without a wildcard, such as Decrypt or kms:Decrypt",
@@ -156,7 +167,7 @@ fn parse_action(text: &str) -> Result<ActionName, RequestError> {
     })
 }
 
-fn parse_principal(text: &str) -> Result<String, RequestError> {
+fn parse_principal(text: &str) -> Result<String, InvalidFilter> {
     if split_subject_name(text).is_some_and(|(_, it)| !it.is_empty() && !it.ends_with('*')) {
         return Ok(text.to_owned());
     }
@@ -182,9 +193,8 @@ fn name_after<'a>(prefix: &str, identity: &'a str) -> Option<&'a str> {
     identity.strip_prefix(prefix)?.rsplit('/').next()
 }
 
-/// For the fuzzer.
-pub(crate) fn is_valid_audit_filter(request: &ListAuditRequest) -> bool {
-    Filter::parse(request).is_ok()
+fn invalid(reason: impl Into<String>) -> InvalidFilter {
+    InvalidFilter(reason.into())
 }
 
 #[cfg(test)]
@@ -219,8 +229,8 @@ mod tests {
             outcome: Outcome::Denied.into(),
             ..Entry::default()
         };
-        let filter = Filter::parse(&request).map_err(|error| error.message)?;
-        filter.check_account(ACCOUNT).map_err(|error| error.message)?;
+        let filter = Filter::parse(&request).map_err(|error| error.0)?;
+        filter.check_account(ACCOUNT).map_err(|error| error.0)?;
         Ok(filter.query.matches(0, &entry))
     }
 
@@ -274,10 +284,10 @@ mod tests {
         }
         for more_resources in [vec!["a".to_owned(); 65], vec!["a".repeat(2_048); 17]] {
             let request = ListAuditRequest { more_resources, ..Default::default() };
-            assert!(!is_valid_audit_filter(&request));
+            assert!(Filter::parse(&request).is_err());
         }
         let backwards = ListAuditRequest { since_ms: 2, until_ms: 1, ..Default::default() };
-        assert!(!is_valid_audit_filter(&backwards));
+        assert!(Filter::parse(&backwards).is_err());
     }
 
     #[test]

@@ -7,8 +7,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 
-use conclave_audit::parameters::PROXY_ADDRESS;
 use conclave_proto::audit::Entry;
+
+use crate::parameters::PROXY_ADDRESS;
 
 /// Covers the retries of the client (30 s), also behind an agent that an SDK calls again.
 const WINDOW_MS: u64 = 120_000;
@@ -19,7 +20,7 @@ const REQUESTS_MAX: usize = 500_000;
 
 /// A fold over entries in the order of the log, forwards or backwards.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RepeatDetector {
+pub struct RepeatDetector {
     /// Has a random key, so that callers cannot choose collisions.
     hasher: RandomState,
     /// By digest.
@@ -42,7 +43,7 @@ struct Attempts {
 
 impl RepeatDetector {
     /// Takes the next entry, and tells whether an earlier entry stands for the same request.
-    pub(crate) fn is_repeat(&mut self, entry: &Entry) -> bool {
+    pub fn is_repeat(&mut self, entry: &Entry) -> bool {
         if entry.request_id.is_empty() {
             return false;
         }
@@ -74,7 +75,7 @@ impl RepeatDetector {
     }
 
     /// A sentence if repeats may have counted as requests.
-    pub(crate) fn note(&self) -> Option<String> {
+    pub fn note(&self) -> Option<String> {
         (self.doubtful > 0).then(|| {
             format!(
                 "The log is too busy to match every retry with its first attempt, so up to {} requests may count twice.",
