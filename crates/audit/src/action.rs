@@ -265,6 +265,7 @@ define_actions! {
     RejectCertificate: Routine;
     RejectSignature: Routine;
     ReleaseShare: Routine;
+    ReplaceAuditKey: ChangesCustody;
     ResumeStandby: ChangesCustody;
     RetireDomainKey: Routine;
     SetNodeLocation: ChangesCustody;

@@ -12,7 +12,7 @@ use super::problem::Problem;
 /// The state of a cluster before a change.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Baseline {
-    /// Identifies the cluster. Unlike the domain id, the key survives new operator shares.
+    /// Tells another cluster from one that has lost history.
     pub audit_verifier_key: String,
     pub audit_size: u64,
     /// The hash of the audit chain at `audit_size`, in hex.

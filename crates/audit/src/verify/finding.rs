@@ -25,7 +25,7 @@ pub enum Finding {
     #[error("header, audit key and checkpoint do not name the same log")]
     Origin,
     #[error(
-        "the export names the audit key {named}, but the given key is {given}: the export belongs to another log or is forged"
+        "the export names the audit key {named}, but the given key is {given}: the export belongs to another log or is forged. If the key was replaced, get the new one from the share holders, and end the history with an export that it has signed"
     )]
     OtherKey { given: VerifierKey, named: VerifierKey },
     /// A line is invalid. Lines count from 1. For the last line, `index` is the size of the log.

@@ -10,6 +10,7 @@
 //!
 //! A *history* is a series of exports. Each export must begin within the previous export or at its
 //! end, and must contain the root of the previous checkpoint like an expectation.
+//! So only the last export needs the auditor's key, and earlier ones may have a key that was replaced.
 //!
 //! A successful verification proves that the export contains all entries up to the checkpoint, as
 //! signed by the cluster. The log may still have later entries. An [`Expectation`] from an
@@ -41,7 +42,7 @@ pub struct Verifier {
     accepts_gaps: bool,
     /// The domain id in the first header.
     domain: Option<DomainId>,
-    /// The report on the complete exports so far.
+    /// The report on the complete exports so far. It counts only if the auditor's key has signed it.
     report: Option<Report>,
     state: VerifierState,
     /// The current, incomplete line: at most [`MAX_LINE`] bytes.
@@ -54,7 +55,7 @@ pub struct Verifier {
 
 enum VerifierState {
     Header,
-    Entries(ChainVerifier),
+    Entries(Box<ChainVerifier>),
     Done,
 }
 
@@ -99,9 +100,20 @@ impl Verifier {
         Self { accepts_gaps: true, ..self.partial() }
     }
 
-    /// The report up to the last verified checkpoint.
-    pub fn report(&self) -> Option<&Report> {
-        self.report.as_ref()
+    /// The chain after the last entry so far, where the history continues. The auditor's key may not
+    /// have confirmed it yet.
+    pub fn end(&self) -> Option<&Head> {
+        self.head().or(self.report.as_ref().map(|report| &report.end))
+    }
+
+    /// Fails unless `named` is the auditor's key, as it must be in the last export of a history.
+    pub fn check_key(&self, named: &VerifierKey) -> Result<(), Finding> {
+        match &self.key {
+            Some(given) if given != named => {
+                Err(Finding::OtherKey { given: given.clone(), named: named.clone() })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The chain after the last verified entry. `None` outside of an export.
@@ -170,15 +182,23 @@ impl Verifier {
     /// # Errors
     /// The first [`Finding`]. A missing header or checkpoint is a finding too.
     pub fn finish(self) -> Result<Report, Finding> {
-        if let Some(finding) = self.finding {
-            return Err(finding);
+        let report = self.finish_with_any_key()?;
+        self.check_key(&report.signed_by)?;
+        Ok(report)
+    }
+
+    /// Like [`Self::finish`], but the last export may have any key. The entries are authentic only
+    /// if the caller trusts [`Report::signed_by`], or a trusted log continues [`Report::end`].
+    pub fn finish_with_any_key(&self) -> Result<Report, Finding> {
+        if let Some(finding) = &self.finding {
+            return Err(finding.clone());
         }
         match self.state {
             VerifierState::Header => Err(Finding::NoHeader),
             VerifierState::Done if !self.partial.is_empty() => Err(Finding::Trailing),
             VerifierState::Done => {
                 self.check_not_truncated()?;
-                self.report.ok_or(Finding::NoHeader)
+                self.report.clone().ok_or(Finding::NoHeader)
             }
             VerifierState::Entries(_) => {
                 self.check_not_truncated()?;
@@ -236,7 +256,7 @@ impl Verifier {
     }
 
     fn size(&self) -> u64 {
-        self.head().or(self.report().map(|report| &report.end)).map_or(0, |head| head.size)
+        self.end().map_or(0, |head| head.size)
     }
 
     fn verify_header(&mut self, header: &Header) -> Result<(), Finding> {
@@ -244,24 +264,22 @@ impl Verifier {
             return Err(Finding::SecondHeader { index: self.size() });
         }
         let origin = header.audit_key.name().parse::<Origin>().map_err(|_| Finding::Origin)?;
-        if let Some(key) = &self.key
-            && *key != header.audit_key
-        {
-            return Err(Finding::OtherKey { given: key.clone(), named: header.audit_key.clone() });
+        if !self.is_history || self.key.as_ref().is_some_and(|key| key.name() != origin.as_str()) {
+            self.check_key(&header.audit_key)?;
         }
         // Only a chain from entry 0 on covers the domain id.
         if *self.domain.get_or_insert(header.domain) != header.domain {
             return Err(Finding::Origin);
         }
         let expected = self.expectations_from(header.start.size)?;
-        let chain = ChainVerifier::new(origin, header.start.clone(), expected)?;
-        self.state = VerifierState::Entries(chain);
+        let chain = ChainVerifier::new(origin, header, expected)?;
+        self.state = VerifierState::Entries(Box::new(chain));
         Ok(())
     }
 
     /// The expectations for the next export, which begins at entry `first`.
     fn expectations_from(&self, first: u64) -> Result<Vec<Expectation>, Finding> {
-        let Some(Report { end, .. }) = &self.report else {
+        let Some(Report { end, signed_by, .. }) = &self.report else {
             return match self.expected.first().map(|oldest| oldest.size) {
                 Some(expected) if expected < first => Err(Finding::BeforeStart { expected, first }),
                 oldest if first == 0 || self.is_partial || oldest == Some(first) => {
@@ -272,6 +290,10 @@ impl Verifier {
         };
         let later = self.expected.iter().copied().filter(|expected| expected.size > end.size);
         if first > end.size {
+            // No later checkpoint covers the entries before a gap.
+            if self.accepts_gaps {
+                self.check_key(signed_by)?;
+            }
             return match later.clone().next().map(|oldest| oldest.size) {
                 _ if !self.accepts_gaps => Err(Finding::Gap { index: end.size, first }),
                 Some(expected) if expected < first => Err(Finding::BeforeStart { expected, first }),
@@ -295,7 +317,7 @@ impl Verifier {
             VerifierState::Entries(chain) => chain,
             VerifierState::Done => return Err(Finding::Trailing),
         };
-        let key = self.key.as_ref().ok_or(Finding::NoKey)?;
+        self.key.as_ref().ok_or(Finding::NoKey)?;
         if !self.is_history {
             self.check_not_truncated()?;
         }
@@ -304,12 +326,12 @@ impl Verifier {
             return Err(Finding::Truncated { expected: earlier.end.size, size });
         }
         self.report = Some(Report {
-            checkpoint: chain.verify_checkpoint(note, key)?,
+            checkpoint: chain.verify_checkpoint(note)?,
             first: earlier.map_or(chain.first, |earlier| earlier.first.min(chain.first)),
             end: chain.head.clone(),
             first_ms: earlier.and_then(|it| it.first_ms).into_iter().chain(chain.first_ms).min(),
             last_ms: chain.last_ms.or(earlier.and_then(|earlier| earlier.last_ms)),
-            signed_by: key.clone(),
+            signed_by: chain.key.clone(),
             expectations_met: self.expected.partition_point(|expected| expected.size <= size),
         });
         self.state = VerifierState::Done;
@@ -320,6 +342,8 @@ impl Verifier {
 /// Recomputes the chain from the entries and compares the result with expectations and checkpoint.
 struct ChainVerifier {
     origin: Origin,
+    /// The key in the header.
+    key: VerifierKey,
     /// The index of the export's first entry.
     first: u64,
     head: Head,
@@ -333,9 +357,20 @@ struct ChainVerifier {
 }
 
 impl ChainVerifier {
-    fn new(origin: Origin, head: Head, expected: Vec<Expectation>) -> Result<Self, Finding> {
+    fn new(origin: Origin, header: &Header, expected: Vec<Expectation>) -> Result<Self, Finding> {
+        let head = header.start.clone();
         let (first, first_ms, last_ms, revision) = (head.size, None, None, None);
-        let mut chain = Self { origin, first, head, first_ms, last_ms, revision, expected, met: 0 };
+        let mut chain = Self {
+            origin,
+            key: header.audit_key.clone(),
+            first,
+            head,
+            first_ms,
+            last_ms,
+            revision,
+            expected,
+            met: 0,
+        };
         chain.check_expectations()?;
         Ok(chain)
     }
@@ -382,9 +417,9 @@ impl ChainVerifier {
         Ok(())
     }
 
-    fn verify_checkpoint(&self, note: &str, key: &VerifierKey) -> Result<Checkpoint, Finding> {
+    fn verify_checkpoint(&self, note: &str) -> Result<Checkpoint, Finding> {
         let size = self.head.size;
-        let checkpoint = Checkpoint::verify(note, key);
+        let checkpoint = Checkpoint::verify(note, &self.key);
         let checkpoint = checkpoint.map_err(|reason| Finding::CheckpointSignature { reason })?;
         if checkpoint.origin != self.origin {
             return Err(Finding::Origin);

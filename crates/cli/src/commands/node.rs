@@ -200,7 +200,7 @@ async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError>
         MemberCommand::Remove { name, compromised: true, deal, .. } => {
             let client =
                 app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
-            deal::run(app, &client, &deal, Some(&name)).await
+            deal::run(app, &client, &deal, Some(&name), true).await
         }
         MemberCommand::Remove { name, force, accept_audit_loss, .. } => {
             let request = RemoveNodeRequest {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_audit::export::{DecryptedEntry, Line};
-use conclave_audit::{Hash, Head, receipt::Receipt, tree::ProofBuilder};
+use conclave_audit::{Checkpoint, Hash, Head, VerifierKey, receipt::Receipt, tree::ProofBuilder};
 use conclave_client::Client;
 use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, ExportAuditRequest, ListAuditRequest};
@@ -53,11 +53,15 @@ pub async fn find_request(
     Ok(found.unwrap_or_default().into_keys().collect())
 }
 
-/// Builds the receipt of the first matching entry, with the next checkpoint.
+/// Builds the receipt of the first matching entry, with the next checkpoint of the wanted key.
 #[derive(Default)]
 pub struct ReceiptBuilder {
     index: Option<u64>,
     request_id: String,
+    /// `None` accepts every key.
+    key: Option<VerifierKey>,
+    /// The index after the last entry in the proof, because exports may overlap.
+    next: u64,
     /// The indexes of all matching entries.
     pub matches: BTreeSet<u64>,
     /// A receipt without proof and checkpoint.
@@ -72,12 +76,21 @@ impl ReceiptBuilder {
         Self { index, request_id, ..Self::default() }
     }
 
+    /// Passes over the checkpoints of the keys that `key` has replaced.
+    #[must_use]
+    pub fn signed_by(self, key: VerifierKey) -> Self {
+        Self { key: Some(key), ..self }
+    }
+
     /// Takes the next line of an export, with the chain before the line.
     pub fn visit(&mut self, line: &Line, before: Option<&Head>) {
         match (line, before) {
             (Line::Entry(entry), Some(before)) => self.visit_entry(entry, before),
             (Line::Checkpoint(note), _) => {
-                if let Some((receipt, proof)) = self.open.take() {
+                let is_wanted = |key| Checkpoint::verify(note, key).is_ok();
+                if let Some((receipt, proof)) =
+                    self.open.take_if(|_| self.key.as_ref().is_none_or(is_wanted))
+                {
                     let (proof, checkpoint) = (proof.finish(), note.clone());
                     self.complete = Some(Receipt { proof, checkpoint, ..receipt });
                 }
@@ -87,12 +100,16 @@ impl ReceiptBuilder {
     }
 
     fn visit_entry(&mut self, entry: &DecryptedEntry, before: &Head) {
-        if let Some((_, proof)) = &mut self.open {
+        if let Some((_, proof)) = &mut self.open
+            && entry.index == self.next
+        {
             proof.push(&entry.hash);
+            self.next += 1;
         }
         let is_match = self.index.is_none_or(|index| index == entry.index)
             && (self.request_id.is_empty() || self.request_id == entry.entry.request_id);
         if is_match && self.matches.insert(entry.index) && self.matches.len() == 1 {
+            self.next = entry.index + 1;
             let (entry, previous_hash) = (entry.clone(), before.hash);
             let receipt =
                 Receipt { entry, previous_hash, proof: vec![], checkpoint: String::new() };

@@ -88,13 +88,23 @@ pub async fn check_history(
     client: &Client,
     status: &StatusResponse,
 ) -> Option<Problem> {
-    let size = baseline.audit_size;
+    let problem = compare_log(baseline, client, status).await?;
+    // A log that continues the earlier one is of the same cluster, even under a new audit key.
     if status.audit_verifier_key != baseline.audit_verifier_key {
         let message =
             "the file is from another cluster, or this cluster was initialized again".to_owned();
         let next = "check the file and the endpoints";
         return Some(Problem::failure(Code::OtherCluster, "", message, next));
     }
+    Some(problem)
+}
+
+async fn compare_log(
+    baseline: &Baseline,
+    client: &Client,
+    status: &StatusResponse,
+) -> Option<Problem> {
+    let size = baseline.audit_size;
     let is_shorter = status.nodes.iter().all(|node| node.audit_size < size);
     if !is_shorter {
         match client.head(AuditHeadRequest { at_size: true, size }).await {

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use conclave_crypto::aead;
+use conclave_crypto::ed25519::{SigningKey, VerifyingKey};
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hmac::PreparedHmacKey;
 use conclave_crypto::secret::Key;
@@ -192,6 +193,16 @@ impl Keyring {
             seal(RecordId::numbered(Kind::AuditKey, number.into()), key.expose(), number.into());
         }
         records
+    }
+
+    /// Generates the next audit signing key. Returns its public half, and the blob for its record.
+    pub fn generate_audit_signing_key(&self, entropy: &mut dyn Entropy) -> (VerifyingKey, Vec<u8>) {
+        let seed = Key::generate(entropy);
+        let id = RecordId::singleton(Kind::AuditSigningKey);
+        (
+            SigningKey::from_seed(&seed).verifying_key(),
+            self.encrypt_secret(&id, seed.expose(), 0, entropy),
+        )
     }
 
     fn encrypt_secret(

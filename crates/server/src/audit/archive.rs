@@ -11,10 +11,10 @@ use std::sync::Arc;
 use conclave_api::error::{RequestError, internal, invalid, precondition, unavailable};
 use conclave_audit::entry::MAX_TEXT;
 use conclave_audit::parameters::Step;
-use conclave_audit::{Checkpoint, Head, VerifierKey};
+use conclave_audit::{Checkpoint, Head};
 use conclave_input::time::DAY_MS;
 use conclave_proto::audit::{AuditCursor, TargetSettings};
-use conclave_proto::record::{Backups, PublicKeys};
+use conclave_proto::record::Backups;
 use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
 use conclave_seal::membership::LastRecovery;
 use conclave_store::{AuditStart, View, Write, public};
@@ -22,6 +22,7 @@ use conclave_store::{AuditStart, View, Write, public};
 use crate::admin::procedure::AdminProcedure;
 use crate::audit::cursors::{cursor_record, target_settings};
 use crate::audit::read::{audit_hash_at, read_chain_entries};
+use crate::audit::signer::AuditSigner;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 
@@ -186,11 +187,12 @@ async fn check_export(
     request: &ArchiveAuditRequest,
     start: &AuditStart,
 ) -> Result<u64, RequestError> {
-    let keys: PublicKeys = hosted.public_record(&public::PUBLIC_KEYS)?.unwrap_or_default();
-    let key = keys.audit_verifier.parse::<VerifierKey>();
-    let key = key.map_err(|error| internal(error.to_string()))?;
-    let checkpoint = Checkpoint::verify(&request.export_checkpoint, &key)
-        .map_err(|error| invalid(format!("the export is not from this domain: {error}")))?;
+    let key = AuditSigner::current(hosted)?.key;
+    let checkpoint = Checkpoint::verify(&request.export_checkpoint, &key).map_err(|error| {
+        invalid(format!(
+            "the export is not from this domain, or ends before its audit key was replaced: {error}"
+        ))
+    })?;
     let (first, size) = (start.head.size, hosted.replica.view().state().head().size);
     if request.export_first > first {
         return Err(precondition(format!(

@@ -9,3 +9,4 @@ pub(crate) mod list;
 pub(crate) mod read;
 pub(crate) mod reader;
 pub(crate) mod shipping;
+pub(crate) mod signer;

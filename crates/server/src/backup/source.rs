@@ -5,20 +5,19 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_api::error::{RequestError, internal, invalid, precondition, unavailable};
+use conclave_audit::Head;
 use conclave_audit::segment::{Header, encode_frame, encode_header};
-use conclave_audit::{Checkpoint, Head, VerifierKey};
 use conclave_backup::{FORMAT, encode_manifest};
-use conclave_proto::record::PublicKeys;
 use conclave_proto::store::SnapshotHeader;
 use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_proto::v1::{BackupManifest, BackupSegment};
 use conclave_replica::CHAIN_ENTRIES_PER_READ_MAX;
-use conclave_store::public;
 use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::audit::read::{audit_hash_at, read_chain_entries};
+use crate::audit::signer::AuditSigner;
 use crate::hosted::HostedDomain;
 use crate::key_journal::JournalTerms;
 
@@ -92,11 +91,9 @@ async fn send_backup(
         .map_err(|error| internal(error.to_string()))?;
     list_segments(hosted, head.size, &mut manifest).await?;
 
-    let keys: PublicKeys = hosted.public_record(&public::PUBLIC_KEYS)?.unwrap_or_default();
-    let audit_key = keys.audit_verifier.parse::<VerifierKey>().ok();
-    let origin = audit_key.and_then(|key| key.name().parse().ok());
-    let origin = origin.ok_or_else(|| internal("the record of the audit key is unreadable"))?;
-    manifest.audit_verifier_key = keys.audit_verifier;
+    let signer = AuditSigner::current(hosted)?;
+    manifest.audit_verifier_key = signer.key.to_string();
+    manifest.checkpoint = signer.sign_checkpoint(hosted, &head, header.time_ms)?;
     manifest.operator_generation = operator.generation.0;
     manifest.journal = journal;
     manifest.heals = heals;
@@ -109,8 +106,6 @@ async fn send_backup(
         if !is_current || *keyring.identity_key().keys() != operator.identity {
             return Err(replaced());
         }
-        let checkpoint = Checkpoint::of(origin, &head, header.time_ms);
-        manifest.checkpoint = checkpoint.sign(&keyring.audit_signing_key());
         Ok(encode_manifest(&manifest, |message| keyring.identity_key().sign(message)))
     })?;
     for chunk in file.chunks(CHUNK_BYTES) {

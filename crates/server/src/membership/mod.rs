@@ -7,6 +7,7 @@
 
 pub(crate) mod add;
 mod admission;
+mod audit_key;
 pub(crate) mod enter;
 pub(crate) mod init;
 pub(crate) mod join;

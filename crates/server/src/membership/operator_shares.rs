@@ -80,8 +80,16 @@ pub(crate) async fn prepare_operator_shares(
     let (prepared, creator) = (Instant::now(), caller.principal.clone());
     let approvers = procedure.shares();
     let (committing, commit_began) = oneshot::channel();
-    *lock_pending(node) =
-        Some(PendingOperators { id, prepared, operators, stolen, approvers, committing, creator });
+    *lock_pending(node) = Some(PendingOperators {
+        id,
+        prepared,
+        operators,
+        stolen,
+        replaces_audit_key: request.new_audit_key,
+        approvers,
+        committing,
+        creator,
+    });
     wipe_unless_committed(procedure, id, commit_began);
     Ok(response)
 }
@@ -112,7 +120,7 @@ pub(crate) async fn commit_operator_shares(
     procedure: &AdminProcedure<'_>,
     id: &[u8],
 ) -> Result<DealtOperatorShares, RequestError> {
-    let AdminProcedure { node, hosted, caller, .. } = *procedure;
+    let AdminProcedure { node, caller, .. } = *procedure;
     let _admin_lock = procedure.lock_and_refresh().await?;
     let prepared = lock_pending(node).take_if(|pending| {
         pending.id == id
@@ -124,13 +132,28 @@ pub(crate) async fn commit_operator_shares(
             "these operator shares are not prepared here, or an earlier call has used them; destroy no set of shares yet",
         )
     })?;
-    let PendingOperators { operators, stolen, approvers, committing, .. } = prepared;
+    let PendingOperators { operators, stolen, replaces_audit_key, approvers, committing, .. } =
+        prepared;
     let _ = committing.send(());
     procedure.add_shares(approvers);
-    if let Some(stolen) = stolen {
-        procedure.set_resources(&[&stolen.name]);
-        return procedure.remove_stolen_node(stolen, operators).await;
+    let mut dealt = match stolen {
+        Some(stolen) => {
+            procedure.set_resources(&[&stolen.name]);
+            procedure.remove_stolen_node(stolen, operators).await?
+        }
+        None => deal_to_members(procedure, operators).await?,
+    };
+    if replaces_audit_key {
+        dealt.audit_verifier_key = procedure.replace_audit_key().await.map_err(unfinished)?;
     }
+    Ok(dealt)
+}
+
+async fn deal_to_members(
+    procedure: &AdminProcedure<'_>,
+    operators: NewOperators,
+) -> Result<DealtOperatorShares, RequestError> {
+    let hosted = procedure.hosted;
     let (members, members_guard) = procedure.roster_with_guard()?;
     let operators = Some(operators);
     let change = DealingChange {

@@ -152,7 +152,13 @@ impl AdminProcedure<'_> {
         let deleted_access_keys = self.delete_access_keys().await?;
         let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
         let known_keys = keys.iter().map(|key| KeyId::new(*key.id()).to_string()).collect();
-        Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys, deleted_access_keys })
+        Ok(DealtOperatorShares {
+            share_epoch: epoch.0,
+            missing,
+            known_keys,
+            deleted_access_keys,
+            ..Default::default()
+        })
     }
 
     /// Deletes the keys of the issuing CA, if any. The thief can no longer write records, so a CA

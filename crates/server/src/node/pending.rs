@@ -39,6 +39,7 @@ pub(crate) struct PendingOperators {
     pub(crate) operators: NewOperators,
     /// The stolen node to remove with the same commit.
     pub(crate) stolen: Option<StolenNode>,
+    pub(crate) replaces_audit_key: bool,
     /// The numbers of the present operator shares that have approved.
     pub(crate) approvers: BTreeSet<u8>,
     /// Signals the start of the commit. A drop without the signal is audited as a failure.

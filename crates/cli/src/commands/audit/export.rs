@@ -48,7 +48,9 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     }
     match (&args.out, args.follow) {
         (Some(out), false) if args.after.is_none() => export(app, None, out).await,
-        (Some(out), false) => export(app, Some(&read_earlier()?.verifier.finish()?.end), out).await,
+        (Some(out), false) => {
+            export(app, Some(&read_earlier()?.verifier.finish_with_any_key()?.end), out).await
+        }
         (out, _) => {
             let closed = app.terminal_closed()?;
             let earlier = read_earlier()?;

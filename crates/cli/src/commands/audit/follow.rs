@@ -96,11 +96,11 @@ struct Follower<'a> {
 impl Follower<'_> {
     /// The chain after the last written entry.
     fn end(&self) -> Option<&Head> {
-        let verifier = &self.history.verifier;
-        verifier.head().or(verifier.report().map(|report| &report.end))
+        self.history.verifier.end()
     }
 
     async fn copy(&mut self, header: Header, mut stream: ExportStream) -> Result<(), CliError> {
+        self.history.verifier.check_key(&header.audit_key)?;
         while let Some(line) = stream.next().await? {
             if self.history.verifier.head().is_none() {
                 let start = self.end().unwrap_or(&header.start).clone();
@@ -131,10 +131,21 @@ fn resume_file(path: &Path, history: &mut HistoryReader) -> Result<File, CliErro
         return Err(CliError::NotDone(format!("another command writes to {}", path.display())));
     }
     let (mut complete, mut is_torn) = (0, false);
+    // The place of an export that lacks its checkpoint, and whose key no node has any more.
+    let mut orphan = None;
     let mut lines = Input::from_reader(path, &file).exact_lines(EXPORT_LINE);
     while let Some(bytes) = lines.next_line()? {
         match Line::parse(bytes) {
-            Ok(line) if !is_torn => history.push(&line)?,
+            Ok(line) if !is_torn => {
+                match &line {
+                    Line::Header(it) if history.verifier.check_key(&it.audit_key).is_err() => {
+                        orphan = Some(complete)
+                    }
+                    Line::Checkpoint(_) => orphan = None,
+                    _ => {}
+                }
+                history.push(&line)?;
+            }
             Err(_) if !is_torn && complete > 0 && !bytes.ends_with(b"\n") => is_torn = true,
             _ => {
                 return Err(CliError::Usage(format!(
@@ -146,6 +157,12 @@ fn resume_file(path: &Path, history: &mut HistoryReader) -> Result<File, CliErro
         complete += if is_torn { 0 } else { bytes.len() as u64 };
     }
     drop(lines);
+    if let Some(length) = orphan {
+        let path = path.display();
+        return Err(CliError::NotDone(format!(
+            "{path} ends with an unfinished export under another audit key. If the key was replaced, cut that export off with `truncate --size {length} {path}`, and start again"
+        )));
+    }
     file.set_len(complete).map_err(failed)?;
     Ok(file)
 }

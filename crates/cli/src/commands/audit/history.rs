@@ -68,6 +68,7 @@ impl HistoryReader {
         mut visit: impl FnMut(&Line, Option<&Head>),
     ) -> Result<(), CliError> {
         let (header, mut stream) = ExportStream::begin(client, None, false).await?;
+        self.verifier.check_key(&header.audit_key)?;
         let mut next = Some(Line::Header(header));
         let mut progress = Progress::start();
         while let Some(line) = next {

@@ -93,7 +93,7 @@ async fn build_from_export(
         (Some(index), id) => format!("index {index} and request id {id}"),
         (None, id) => format!("request id {id}"),
     };
-    let mut builder = ReceiptBuilder::new(args.index, request_id);
+    let mut builder = ReceiptBuilder::new(args.index, request_id).signed_by(app.audit_key()?);
     let mut history = HistoryReader::partial(app)?;
     let visit = |line: &Line, before: Option<&Head>| builder.visit(line, before);
     if args.input.is_empty() {

@@ -11,6 +11,7 @@ use std::{
 
 use conclave_analysis::change_list::{ChangeList, is_change};
 use conclave_analysis::locked_out::LockedOutClients;
+use conclave_audit::VerifierKey;
 use conclave_audit::{
     Expectation, Hash, Verifier,
     export::{DecryptedEntry, Line},
@@ -72,9 +73,10 @@ impl LostChanges {
         &mut self,
         paths: &[PathBuf],
         backup: &Manifest,
+        given_key: Option<VerifierKey>,
     ) -> Result<(), CliError> {
         let mut before = backup.checkpoint.head;
-        read_history(paths, std::slice::from_ref(backup), |exported| {
+        read_history(paths, std::slice::from_ref(backup), given_key, |exported| {
             if exported.index >= self.backup_size {
                 self.add(
                     std::mem::replace(&mut before, exported.hash),
@@ -207,9 +209,11 @@ impl LostChanges {
 }
 
 /// Verifies that consecutive exports of the audit log extend all `backups`, and gives each entry to `take`.
+/// The last export has the audit key of the last backup, or after a replacement the `given_key`.
 pub(super) fn read_history(
     paths: &[PathBuf],
     backups: &[Manifest],
+    given_key: Option<VerifierKey>,
     mut take: impl FnMut(&DecryptedEntry),
 ) -> Result<(), CliError> {
     let checkpoints = backups.iter().map(|backup| &backup.checkpoint);
@@ -221,6 +225,9 @@ pub(super) fn read_history(
             take(exported);
         }
     })?;
-    history.verifier.finish()?;
+    let signer = history.verifier.finish_with_any_key()?.signed_by;
+    if given_key.as_ref() != Some(&signer) {
+        history.verifier.check_key(&signer)?;
+    }
     Ok(())
 }

@@ -169,7 +169,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     }
     let mut lost = LostChanges::after(manifest, &newer, saved.summary());
     if !args.history.is_empty() {
-        lost.add_history(&args.history, manifest)?;
+        lost.add_history(&args.history, manifest, app.audit_key().ok())?;
     }
     for signed in &newer {
         let Manifest { id, checkpoint, .. } = signed.unauthenticated();

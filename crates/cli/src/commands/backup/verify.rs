@@ -93,7 +93,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
         return Err(CliError::Unproven(failures.join("\n")));
     }
     if !args.history.is_empty() {
-        read_history(&args.history, &valid, |_| {}).map_err(|error| match error {
+        read_history(&args.history, &valid, app.audit_key().ok(), |_| {}).map_err(|error| match error {
             CliError::Verification(finding) => CliError::Unproven(format!(
                 "{finding}\nA backup can also be newer than the export, older than an archiving, or undone by a restore. Check single backups with --backup."
             )),

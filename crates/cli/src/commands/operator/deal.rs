@@ -44,6 +44,7 @@ pub(crate) async fn run(
     client: &Client,
     args: &DealArgs,
     compromised: Option<&NodeName>,
+    new_audit_key: bool,
 ) -> Result<(), CliError> {
     let paths = share_paths(&args.new_shares)?;
     let tls = app.tls()?;
@@ -59,6 +60,7 @@ pub(crate) async fn run(
         shares: args.new_shares.shares.total,
         threshold: args.new_shares.shares.threshold,
         compromised,
+        new_audit_key,
     };
     let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared =
@@ -82,6 +84,9 @@ pub(crate) async fn run(
                  Otherwise run the command again with the old shares and another directory. Destroy no set until a new set \
                  passes this check; an error message proves nothing."
             ));
+            if new_audit_key {
+                app.print_note("The audit key is unknown too. To get a new one, run the command again with the valid set.");
+            }
             return Err(error);
         }
     };
@@ -98,6 +103,10 @@ pub(crate) async fn run(
         json["removed"] = name.as_str().into();
         json["known_keys"] = dealt.known_keys.clone().into();
         json["deleted_access_keys"] = dealt.deleted_access_keys.clone().into();
+    }
+    if new_audit_key {
+        json["audit_verifier_key"] =
+            json!(Some(&dealt.audit_verifier_key).filter(|key| !key.is_empty()));
     }
     app.show(&json, |out| {
         writeln!(
@@ -124,6 +133,14 @@ pub(crate) async fn run(
              For each client:\n  export CONCLAVE_DOMAIN_ID={domain_id}\n\
              For the configuration of each node, once `conclave status` shows no node without a share:\n  domain_id = \"{domain_id}\""
         )?;
+        match dealt.audit_verifier_key.as_str() {
+            "" if new_audit_key => writeln!(out, "\nWARNING: The node is too old to replace the audit key. Upgrade the cluster, and run `conclave operator deal --new-audit-key`.")?,
+            "" => {}
+            key => writeln!(
+                out,
+                "\nThe audit log has a new key. Give it to the auditors yourself, because the old key does not vouch for it:\n  export CONCLAVE_AUDIT_KEY={key}"
+            )?,
+        }
         match plan.compromised {
             Some(_) => writeln!(out, "\n{AFTER_THEFT}\n\n{ENDED_CREDENTIALS}"),
             None => writeln!(out, "\n{AFTER_NEW_SHARES}"),

@@ -93,7 +93,13 @@ pub(crate) enum OperatorCommand {
     /// Generate a new root key and give each node a new node share.
     RotateRoot,
     /// Replace the operator shares. Needs the approval of k current shares.
-    Deal(DealArgs),
+    Deal {
+        #[command(flatten)]
+        args: DealArgs,
+        /// Also replace the key that signs the audit log. Auditors then need the printed key.
+        #[arg(long)]
+        new_audit_key: bool,
+    },
     /// Open a node with operator shares alone, when the node shares are lost.
     ///
     /// Afterwards, create new node shares with `conclave operator rotate-root`.
@@ -148,7 +154,9 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                 )
             })
         }
-        OperatorCommand::Deal(args) => deal::run(app, &connect()?, &args, None).await,
+        OperatorCommand::Deal { args, new_audit_key } => {
+            deal::run(app, &connect()?, &args, None, new_audit_key).await
+        }
         OperatorCommand::Recover(RecoverArgs { share_files, start_codes }) => {
             let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;

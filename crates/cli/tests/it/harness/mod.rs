@@ -445,6 +445,8 @@ impl Cluster {
         self.operator_shares = dir;
         let domain = removed["domain_id"].as_str().unwrap().to_owned();
         self.env.insert("CONCLAVE_DOMAIN".to_owned(), domain);
+        let audit_key = removed["audit_verifier_key"].as_str().unwrap().to_owned();
+        self.env.insert("CONCLAVE_AUDIT_KEY".to_owned(), audit_key);
         removed
     }
 
