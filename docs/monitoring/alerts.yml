@@ -482,6 +482,14 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveaudithistorypartial"
           summary: "{{ $labels.instance }} has yet to fetch older audit entries"
           description: "The node answers no search and makes no backup. Keep the disks of the other nodes. If the number does not fall, `conclave doctor` names the cause."
+      - alert: ConclaveAuditArchive
+        expr: max by (job, kind) (conclave_findings{kind=~"archive-unreachable|archive-blocked|archive-damaged|archive-window-too-large"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveauditarchive"
+          summary: "The audit archive needs attention: {{ $labels.kind }}"
+          description: "`conclave doctor` names the cause, and says when the disks will be full."
       - alert: ConclaveAuditShippingFailing
         expr: max by (job, target) (conclave_audit_shipping_failing_seconds) > 300
         for: 1m

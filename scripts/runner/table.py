@@ -222,6 +222,7 @@ MODULES = [
     Module("catchup", "faults::catch_up", "CONCLAVE_MISSED_ENTRIES=10000"),
     Module("restore", "operations::restore", "CONCLAVE_BACKUP_KEYS=100000", "CONCLAVE_BACKUPS=3"),
     Module("journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_EVERY_WRITE=1"),
+    Module("archive", "archive", "CONCLAVE_ARCHIVE_DISKS=10 CONCLAVE_ARCHIVE_STEPS=100"),
     Module("stored-keys", "stored_keys::listing", "CONCLAVE_STORED_KEYS=100000", package="kms"),
     Module("rot", "faults::rotten_disk", repetitions="CONCLAVE_DAMAGES=12 CONCLAVE_ENTRY_BITS=1600"),
     Module("dealing", "faults::dealing_crashes", repetitions="CONCLAVE_DEALING_CRASHES=100"),

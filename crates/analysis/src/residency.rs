@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_audit::archive::SUMMARIES_NOTE;
 use conclave_audit::{
     Checkpoint,
     residency::{
@@ -159,6 +160,7 @@ fn facts(verdict: Verdict, parts: &[Part<'_>]) -> Vec<(&'static str, String)> {
         facts.push(("rules", format!("{}; the names travel with the key", join(&rules))));
     }
     facts.extend(log_facts(parts[0].verified));
+    facts.extend((parts[0].verified.summarized > 0).then(|| ("source", SUMMARIES_NOTE.to_owned())));
     facts
 }
 

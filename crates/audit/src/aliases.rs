@@ -43,12 +43,25 @@ pub struct FormerKey<'a> {
 }
 
 impl AliasHistory {
+    /// The actions that [`Self::add`] reads.
+    pub const ACTIONS: &[AuditAction] = &[
+        AuditAction::CreateKey,
+        AuditAction::RestoreKey,
+        AuditAction::CreateAlias,
+        AuditAction::UpdateAlias,
+        AuditAction::MigrateAlias,
+        AuditAction::DeleteAlias,
+        AuditAction::DestroyKey,
+    ];
+
     /// Takes any entry. Returns `None` if an entry about an alias lacks a parameter.
     pub fn add(&mut self, entry: &Entry) -> Option<()> {
         let mut keys = entry.resources.iter().filter_map(|arn| key_id(arn));
         let account = alias_account(entry);
         let alias = |name| parameter(entry, name).map(|it| Alias::new(account, it));
-        match AuditAction::of(entry).filter(|_| entry.outcome() == Outcome::Success) {
+        match AuditAction::of(entry)
+            .filter(|action| Self::ACTIONS.contains(action) && entry.outcome() == Outcome::Success)
+        {
             Some(AuditAction::CreateKey) => {
                 if let Some(alias) = alias(ALIAS) {
                     self.set(alias, Some(keys.next()?), entry);

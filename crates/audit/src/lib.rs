@@ -20,6 +20,7 @@
 //! - [`export`]: the format for auditors.
 //! - [`verify`]: checks an export without trusting its source.
 //! - [`receipt`]: the proof that one entry is in the log.
+//! - [`archive`]: compressed exports with signed summaries, for the entries that have left the nodes.
 //! - [`event`]: the format for a SIEM.
 //! - [`aliases`]: the keys that each alias has named.
 //! - [`repeats`]: the further attempts of a request.
@@ -32,6 +33,7 @@ pub mod accounts;
 pub mod action;
 pub mod aliases;
 pub mod annotation;
+pub mod archive;
 pub mod chain;
 pub mod checkpoint;
 pub mod entry;

@@ -12,11 +12,11 @@ use conclave_proto::audit::Entry;
 use crate::parameters::PROXY_ADDRESS;
 
 /// Covers the retries of the client (30 s), also behind an agent that an SDK calls again.
-const WINDOW_MS: u64 = 120_000;
+pub const WINDOW_MS: u64 = 120_000;
 /// One attempt at each node of a cluster of five. A further attempt counts as a new request.
 const REPEATS_MAX: u8 = 4;
 /// The requests in memory, about 35 MB.
-const REQUESTS_MAX: usize = 500_000;
+pub const REQUESTS_MAX: usize = 500_000;
 
 /// A fold over entries in the order of the log, forwards or backwards.
 #[derive(Clone, Debug, Default)]
@@ -41,12 +41,38 @@ struct Attempts {
     has_first: bool,
 }
 
+/// All that a detector needs of an entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fingerprint {
+    pub(crate) digest: u64,
+    time_ms: u64,
+    /// Whether the entry lacks the mark of a retry.
+    pub(crate) is_first: bool,
+}
+
 impl RepeatDetector {
     /// Takes the next entry, and tells whether an earlier entry stands for the same request.
     pub fn is_repeat(&mut self, entry: &Entry) -> bool {
-        if entry.request_id.is_empty() {
-            return false;
-        }
+        self.fingerprint(entry).is_some_and(|entry| self.push(entry))
+    }
+
+    /// `None` for an entry without a request. Only the fingerprints of one detector are comparable.
+    pub(crate) fn fingerprint(&self, entry: &Entry) -> Option<Fingerprint> {
+        let is_first = entry.retry_of.is_empty();
+        (!entry.request_id.is_empty()).then(|| Fingerprint {
+            digest: self.digest(entry),
+            time_ms: entry.time_ms,
+            is_first,
+        })
+    }
+
+    /// Whether a recent retry may have overtaken its first attempt.
+    pub(crate) fn awaits_attempt(&self, now_ms: u64) -> bool {
+        self.requests.values().any(|it| !it.has_first && it.time_ms.abs_diff(now_ms) <= WINDOW_MS)
+    }
+
+    /// Like [`Self::is_repeat`].
+    pub(crate) fn push(&mut self, entry: Fingerprint) -> bool {
         let is_near = |time_ms: u64| time_ms.abs_diff(entry.time_ms) <= WINDOW_MS;
         while let Some(&(digest, time_ms)) = self.arrivals.front()
             && (!is_near(time_ms) || self.arrivals.len() >= REQUESTS_MAX)
@@ -55,8 +81,7 @@ impl RepeatDetector {
             self.arrivals.pop_front();
             self.requests.remove(&digest);
         }
-        let digest = self.digest(entry);
-        let is_first = entry.retry_of.is_empty();
+        let Fingerprint { digest, is_first, .. } = entry;
         if let Some(earlier) = self.requests.get_mut(&digest)
             && is_near(earlier.time_ms)
             && earlier.repeats < REPEATS_MAX

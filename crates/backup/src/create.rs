@@ -14,6 +14,7 @@ use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
 use crate::scratch::{ScratchFile, ScratchReader};
+use crate::shared_segments::SharedSegments;
 use crate::storage::blocking;
 use crate::verify::{DownloadedBackup, SnapshotContents, read_segment};
 
@@ -48,29 +49,7 @@ pub struct CreatedBackup {
     pub(crate) coverage: JournalCoverage,
 }
 
-/// What a new backup does with the audit segments that the repository has already.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SharedSegments {
-    /// Verifies and repairs them.
-    Reread,
-    /// Relies on an earlier backup's verification, because keys must be saved quickly.
-    Trust,
-}
-
 impl Repository {
-    /// Adds a backup that `domain` has signed. The manifest is written last, so an interrupted
-    /// backup is invisible.
-    ///
-    /// # Errors
-    /// If the node or the store fails.
-    pub async fn create<S: BackupSource>(
-        &self,
-        source: &S,
-        domain: DomainId,
-    ) -> Result<CreatedBackup, S::Error> {
-        self.create_with(source, domain, SharedSegments::Reread).await
-    }
-
     /// Stores only a new snapshot, for a command that needs the present records. No backup results.
     ///
     /// # Errors
@@ -88,11 +67,12 @@ impl Repository {
         Ok((signed, copy))
     }
 
-    /// Like [`Repository::create`], with a choice about the older audit log.
+    /// Adds a backup that `domain` has signed. The manifest is written last, so an interrupted
+    /// backup is invisible.
     ///
     /// # Errors
     /// If the node or the store fails.
-    pub async fn create_with<S: BackupSource>(
+    pub async fn create<S: BackupSource>(
         &self,
         source: &S,
         domain: DomainId,
@@ -102,9 +82,13 @@ impl Repository {
         let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
         let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
         let (mut written_bytes, mut repaired) = (manifest.snapshot_bytes, Vec::new());
-        for segment in &manifest.segments {
-            if shared == SharedSegments::Trust && self.reader(&segment.object()).await.is_ok() {
-                continue;
+        let trusted = self.find_trusted_segments(manifest, domain, shared).await;
+        let mut segments = Vec::from_iter(&manifest.segments);
+        segments.sort_by_key(|segment| trusted.contains(&segment.number));
+        for segment in segments {
+            // A store that has spoilt one file may have spoilt others.
+            if trusted.contains(&segment.number) && repaired.is_empty() {
+                break;
             }
             match self.segment_file(manifest, segment).await {
                 Ok(_) => continue,
@@ -123,11 +107,9 @@ impl Repository {
         let id = &manifest.id;
         self.write(&manifest_object(Root::Given, id), Cursor::new(&manifest_file)).await?;
         // Until now, the retention of another writer was free to delete a shared object.
-        for object in manifest.objects() {
-            if let Err(defect) = self.reader(&object).await {
-                self.delete(&manifest_object(Root::Given, id)).await?;
-                return Err(defect.of(id).into());
-            }
+        if let Err(error) = self.require_objects(manifest, &self.list_segments().await).await {
+            self.delete(&manifest_object(Root::Given, id)).await?;
+            return Err(error.into());
         }
         let stored = self.manifest_under(Root::Given, id).await.map_err(|defect| defect.of(id))?;
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();

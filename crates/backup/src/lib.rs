@@ -23,10 +23,12 @@
 //! - `verify`: checks a backup against its manifest. `download` copies it for a restore.
 //! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
 //!   history, and the old group may go on writing backups of its own.
-//! - `create` and `retention`: add and remove backups.
+//! - `create` and `retention`: add and remove backups. `shared_segments` decides what they reread.
 //! - `journal`: writes and reads the changes that are newer than a backup.
 //!   `journal_retention` decides which of them may go.
+//! - `archive`: the same storage under another location, for the audit archive.
 
+mod archive;
 mod catalog;
 mod create;
 mod download;
@@ -43,11 +45,13 @@ mod root;
 #[cfg(feature = "s3")]
 mod s3;
 mod scratch;
+mod shared_segments;
 mod storage;
 mod verify;
 
+pub use archive::ArchiveStore;
 pub use catalog::{Catalog, ListedBackup};
-pub use create::{BackupSource, CreatedBackup, SharedSegments};
+pub use create::{BackupSource, CreatedBackup};
 pub use download::AuditLoss;
 pub use error::{BackupError, Defect};
 pub use identity::identity_object;
@@ -57,9 +61,10 @@ pub use journal::{
     Scrubbed, read_restores, write_restores,
 };
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
-pub use neighbours::directory_neighbour;
+pub use neighbours::{archive_neighbour, directory_neighbour};
 pub use repository::{Location, Repository};
 pub use retention::Pruned;
 #[cfg(feature = "s3")]
 pub use s3::xml as s3_xml;
+pub use shared_segments::SharedSegments;
 pub use verify::{DownloadedBackup, VerifiedSegments, read_segment};

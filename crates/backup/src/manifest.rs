@@ -48,7 +48,7 @@ pub struct Manifest {
     pub journal: Option<JournalBase>,
     /// The index of the last change that continuous backup would save. 0 below its feature level.
     pub last_change_index: u64,
-    /// Whether the key journal has asked for the backup, between two scheduled ones.
+    /// Whether the key journal or the audit archive has asked for the backup, between two scheduled ones.
     pub heals: bool,
     /// The places where the log can begin if older files are lost, oldest first.
     pub(crate) audit_starts: Vec<AuditStart>,

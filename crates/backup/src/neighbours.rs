@@ -22,6 +22,11 @@ pub fn directory_neighbour(path: &Path) -> Neighbour {
     Neighbour::with_threads(name, DIRECTORY_THREADS_MAX)
 }
 
+/// The threads for all calls of this process to the audit archive in `path`.
+pub fn archive_neighbour(path: &Path) -> Neighbour {
+    Neighbour::with_threads(format!("the audit archive {}", path.display()), DIRECTORY_THREADS_MAX)
+}
+
 /// Runs `work` on a thread of `neighbour`. If the work has begun but misses the neighbour's
 /// deadline, this goes on waiting, for `wait_max` in total.
 pub(crate) async fn call<T: Send + 'static>(

@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs::DirBuilder;
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
@@ -66,19 +66,20 @@ impl fmt::Display for Location {
 
 impl Location {
     /// Creates a missing folder with mode 700. Blocks.
-    fn create_folder(&self) -> Result<(), BackupError> {
+    pub(crate) fn create_folder(&self) -> Result<(), BackupError> {
         let Self::Folder(path) = self else { return Ok(()) };
         let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
         created.map_err(|error| self.failed("create", error))
     }
 
     /// Runs `open` on a thread of the directory, or of the files that a client for S3 loads.
-    async fn call<T: Send + 'static>(
+    pub(crate) async fn call<T: Send + 'static>(
         &self,
-        open: fn(&Self) -> Result<T, BackupError>,
+        neighbour_of: fn(&Path) -> Neighbour,
+        open: impl FnOnce(&Self) -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
         let neighbour = match self {
-            Self::Folder(path) => directory_neighbour(path),
+            Self::Folder(path) => neighbour_of(path),
             Self::S3 { .. } => Neighbour::new(format!("the CA bundle for {self}")),
         };
         let location = self.clone();
@@ -88,6 +89,28 @@ impl Location {
             open(&location)
         });
         opened.await.map_err(|error| self.failed("open", error))?
+    }
+
+    /// Blocks. Each later call to a directory fails after `wait_max` without progress.
+    pub(crate) fn open_storage(
+        &self,
+        neighbour_of: fn(&Path) -> Neighbour,
+        wait_max: Duration,
+    ) -> Result<Storage, BackupError> {
+        let storage = match self {
+            Self::Folder(path) => {
+                LocalStorage::open(path, neighbour_of(path), wait_max).map(Storage::Folder)
+            }
+            #[cfg(not(feature = "s3"))]
+            Self::S3 { .. } => return Err(BackupError::BuiltWithoutS3(self.to_string())),
+            #[cfg(feature = "s3")]
+            Self::S3 { bucket, prefix } if has_credentials() => {
+                S3Storage::open(bucket, prefix).map(Box::new).map(Storage::S3)
+            }
+            #[cfg(feature = "s3")]
+            Self::S3 { .. } => return Err(BackupError::NoCredentials(self.to_string())),
+        };
+        storage.map_err(|error| self.failed("open", error))
     }
 
     pub(crate) fn failed(&self, verb: &'static str, reason: impl ToString) -> BackupError {
@@ -124,18 +147,7 @@ impl Repository {
     }
 
     fn open_with(location: &Location, wait_max: Duration) -> Result<Self, BackupError> {
-        let storage = match location {
-            Location::Folder(path) => LocalStorage::open(path, wait_max).map(Storage::Folder),
-            #[cfg(not(feature = "s3"))]
-            Location::S3 { .. } => return Err(BackupError::BuiltWithoutS3(location.to_string())),
-            #[cfg(feature = "s3")]
-            Location::S3 { bucket, prefix } if has_credentials() => {
-                S3Storage::open(bucket, prefix).map(Box::new).map(Storage::S3)
-            }
-            #[cfg(feature = "s3")]
-            Location::S3 { .. } => return Err(BackupError::NoCredentials(location.to_string())),
-        };
-        let storage = storage.map_err(|error| location.failed("open", error))?;
+        let storage = location.open_storage(directory_neighbour, wait_max)?;
         Ok(Self { location: location.clone(), scratch: std::env::temp_dir(), storage })
     }
 
@@ -154,7 +166,7 @@ impl Repository {
     /// # Errors
     /// If the directory fails or hangs, or the `AWS_*` variables are invalid.
     pub async fn connect(location: &Location) -> Result<Option<Self>, BackupError> {
-        let opened = location.call(|location| match location {
+        let opened = location.call(directory_neighbour, |location| match location {
             Location::Folder(path) if matches!(path.try_exists(), Ok(false)) => Ok(None),
             _ => Self::open_with(location, NODE_WAIT_MAX).map(Some),
         });
@@ -166,7 +178,7 @@ impl Repository {
     /// # Errors
     /// If the directory cannot be created.
     pub async fn connect_or_create(location: &Location) -> Result<Self, BackupError> {
-        let opened = location.call(|location| {
+        let opened = location.call(directory_neighbour, |location| {
             location.create_folder()?;
             Self::open_with(location, NODE_WAIT_MAX)
         });

@@ -17,7 +17,7 @@ use crate::manifest::{Manifest, SignedManifest};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
 use crate::storage::blocking;
-use crate::verify::{VerifiedSegments, read_segment};
+use crate::verify::read_segment;
 
 /// An object without a manifest may belong to a running backup, until the object has this age.
 const ORPHAN_AGE: Duration = Duration::from_secs(2 * 24 * 3_600);
@@ -138,7 +138,7 @@ impl Repository {
         keep: NonZero<usize>,
         journal: &mut JournalRetention,
     ) -> Result<RetentionPlan, BackupError> {
-        let mut verified = VerifiedSegments::from_iter(new.segments.iter().cloned());
+        let listed = self.list_segments().await;
         let recovery_ms = |id: &str| catalog.get(id).and_then(|backup| backup.recovery_ms);
         let own_ms = recovery_ms(&new.id);
         let mut plan = RetentionPlan::default();
@@ -158,7 +158,7 @@ impl Repository {
                 && (is_same_history || self.extends(new, old).await? == Some(true))
             {
                 if valid_ids.len() < keep.get() {
-                    if !old.heals && self.verify_hashes(old, &mut verified).await.is_ok() {
+                    if !old.heals && self.verify_own_files(old, &listed).await.is_ok() {
                         valid_ids.insert(id.clone());
                     }
                 } else if !is_same_history || self.extends(new, old).await? != Some(false) {

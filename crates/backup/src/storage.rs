@@ -47,6 +47,15 @@ impl Storage {
         }
     }
 
+    /// The folders in a subfolder.
+    pub(crate) async fn list_folders(&self, subfolder: &str) -> io::Result<Vec<String>> {
+        match self {
+            Self::Folder(folder) => folder.list_folders(subfolder).await,
+            #[cfg(feature = "s3")]
+            Self::S3(s3) => s3.list_folders(subfolder).await,
+        }
+    }
+
     /// Opens an object, and returns the length too.
     pub(crate) async fn read(&self, object: &str) -> io::Result<(ObjectReader, u64)> {
         match self {

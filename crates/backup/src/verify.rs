@@ -84,27 +84,6 @@ impl Repository {
         verified: &mut VerifiedSegments,
     ) -> Result<(), BackupError> {
         self.verify_snapshot(manifest).await?;
-        self.verify_segments(manifest, verified).await
-    }
-
-    /// Like [`Repository::verify`], but does not decode the snapshot.
-    ///
-    /// # Errors
-    /// See [`Repository::verify`].
-    pub async fn verify_hashes(
-        &self,
-        manifest: &Manifest,
-        verified: &mut VerifiedSegments,
-    ) -> Result<(), BackupError> {
-        self.copy_snapshot(manifest, None).await?;
-        self.verify_segments(manifest, verified).await
-    }
-
-    async fn verify_segments(
-        &self,
-        manifest: &Manifest,
-        verified: &mut VerifiedSegments,
-    ) -> Result<(), BackupError> {
         for segment in &manifest.segments {
             if !verified.contains(segment) {
                 self.segment_file(manifest, segment).await?;

@@ -52,6 +52,9 @@ pub(crate) struct GlobalOptions {
     /// The audit verifier key from `operator init` (NAME+ID+BASE64).
     #[arg(long, env = "CONCLAVE_AUDIT_KEY", global = true, value_name = "KEY")]
     pub(crate) audit_key: Option<String>,
+    /// The nodes' audit.archive_to, so that searches, reports and verifications cover the archive.
+    #[arg(long, env = "CONCLAVE_AUDIT_ARCHIVE", global = true, value_name = "LOCATION")]
+    pub(crate) audit_archive: Option<String>,
     /// The format of results and errors.
     #[arg(long, global = true, value_enum, default_value_t = Format::Table)]
     pub(crate) output: Format,
@@ -132,6 +135,7 @@ impl FromArgMatches for TypedArguments {
             matches.value_source(&flag.replace('-', "_")) == Some(ValueSource::CommandLine)
         };
         let flags = CONNECTION_FLAGS.into_iter().chain([
+            "audit-archive",
             "audit-key",
             "profile",
             "profiles",

@@ -5,7 +5,10 @@
 use std::hint::black_box;
 
 use conclave_kms::Request;
+use conclave_proto::record::SecretKey;
+use conclave_store::{Kind, RecordId, Write};
 use criterion::{Criterion, criterion_group, criterion_main};
+use prost::Message;
 
 #[path = "../tests/it/common/mod.rs"]
 #[allow(dead_code, reason = "the tests need more of the helpers")]
@@ -48,5 +51,30 @@ fn entry(c: &mut Criterion) {
     });
 }
 
-criterion_group!(benches, decide, entry);
+/// Older versions have left an entry key for each segment. A node checks its keyring for changes
+/// after each applied entry, so that check counts as a part of the Encrypt.
+fn many_entry_keys(c: &mut Criterion) {
+    for count in [2, 200_000] {
+        let mut service = Service::new();
+        let request: Request = encrypt(&service.key("alias/bench"), b"x").try_into().unwrap();
+        for number in 2..=count {
+            let id = RecordId::numbered(Kind::AuditKey, number);
+            let key = SecretKey { key: vec![7; 32], number }.encode_to_vec();
+            let blob = service.keyring.encrypt_record(&id, &key, &mut service.entropy);
+            service.store.write(vec![Write::put(id, blob)]);
+        }
+        service.keyring = service.keyring.reload_if_changed(&service.store).unwrap().unwrap();
+        assert_eq!(service.keyring.newest_audit_key_number(), count);
+        let store = service.store.clone();
+        let caller = service.caller("uma");
+        c.bench_function(&format!("encrypt with {count} entry keys"), |b| {
+            b.iter(|| {
+                assert!(service.keyring.reload_if_changed(&store).unwrap().is_none());
+                service.decide_over(&store, &caller, black_box(&request))
+            });
+        });
+    }
+}
+
+criterion_group!(benches, decide, entry, many_entry_keys);
 criterion_main!(benches);

@@ -81,6 +81,12 @@ impl Filter {
         })
     }
 
+    /// Whether the filter names an alias or a role that several accounts can have.
+    pub fn depends_on_account(&self) -> bool {
+        let mut names = self.query.resources.iter();
+        names.any(|name| matches!(name, ResourceName::Exact(it) if it.starts_with("alias/") || it.starts_with("role/")))
+    }
+
     /// Adapts the filter to a domain with several accounts. `further_account` is the reader's,
     /// unless it is the first. An alias or a role without an ARN then means the reader's account.
     pub fn read_in(&mut self, first_account: &str, further_account: Option<&str>) {

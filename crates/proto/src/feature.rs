@@ -105,6 +105,8 @@ define_features! {
     TrustPlans: 22, "a plan with trusts";
     /// The key journal saves every change. An older leader would confirm objects that have only keys.
     ContinuousBackup: 23, "continuous backup";
+    /// The audit log archives itself. An older node could not check the files, and as the leader would let the disks fill.
+    AuditArchive: 24, "the audit archive";
 }
 
 impl Feature {

@@ -96,7 +96,7 @@ mod state_machine;
 mod tasks;
 pub mod types;
 
-pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX, HistoryStatus};
+pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX, HistoryStatus, ReadPosition};
 pub use clock::{SystemClock, WallClock};
 pub use config::{
     ConfigError, ELECTION_MAX_MS, ELECTION_MIN_MS, FETCH_BYTES_PER_SECOND, HEARTBEAT_MS,

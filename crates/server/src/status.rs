@@ -76,7 +76,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         cluster_time_ms: clock.timestamp_ms.unwrap_or_default(),
         disk_free_bytes,
         disk_size_bytes,
-        disk_days_left: hosted.replica.disk_days_left(),
+        disk_days_left: hosted.disk_days_left(),
         raft_id: hosted.raft_id().0,
         state: state.as_str().to_owned(),
         seal: seal.as_str().to_owned(),

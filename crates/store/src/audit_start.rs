@@ -61,6 +61,7 @@ impl AuditStart {
             segment: self.segment,
             frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
             settings: None,
+            archive: None,
         };
         Write::put(Self::RECORD, cursor.encode_to_vec())
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_audit::action::AuditAction;
 use conclave_audit::aliases::AliasHistory;
+use conclave_audit::archive::Summary;
 use conclave_audit::parameters::{
     APPROVED_BY, MADE_WITH_SHARES, OPERATORS, SHARES, Step, parameter,
 };
@@ -28,6 +29,8 @@ pub struct LogEvidence {
     pub(super) since_ms: u64,
     pub(super) coverage: Coverage,
     pub(super) usage: Usage,
+    /// Summaries have counted the entries before this index.
+    summarized: u64,
     pub(super) policies: PolicyHistory,
     pub(super) aliases: AliasHistory,
     pub(super) attention: Attention,
@@ -57,8 +60,29 @@ impl LogEvidence {
 
     /// Like [`Self::add`], but only counts an entry that is about other accounts than the model's.
     pub fn add_for(&mut self, model: &Model, index: u64, entry: &Entry) {
-        if self.coverage.add(index, entry) && model.is_concerned_by(entry) {
+        if index < self.summarized {
+            self.usage.remember(entry);
+        } else if self.coverage.add(index, entry) && model.is_concerned_by(entry) {
             self.fold(index, entry);
+        }
+    }
+
+    /// Like [`Self::add_for`], for all entries of the next archived file.
+    pub fn add_summary(&mut self, model: &Model, summary: &Summary) {
+        self.coverage.add_range(summary.link.entries.clone(), summary.link.first_ms);
+        self.summarized = summary.link.entries.end;
+        for (place, entry) in summary.entries() {
+            self.coverage.add_event(entry);
+            if model.is_concerned_by(entry) {
+                self.fold(place.index, entry);
+            }
+        }
+        let start_ms = baseline_start_ms(self.since_ms);
+        self.usage.cover_from(start_ms.max(summary.link.first_ms));
+        for (tally, pattern) in summary.tallies() {
+            if pattern.time_ms >= start_ms && model.is_concerned_by(pattern) {
+                self.usage.add_many(pattern, tally.entries, tally.repeats);
+            }
         }
     }
 
@@ -79,6 +103,7 @@ impl LogEvidence {
         self.exposures.add(index, entry);
         self.attention.add_entry(index, entry, entry.time_ms >= self.since_ms);
         match baseline_start_ms(self.since_ms) {
+            _ if index < self.summarized => {}
             start_ms if entry.time_ms < start_ms => self.usage.cover_from(start_ms),
             _ => self.usage.add(entry),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::policy_digest;
+use conclave_audit::archive::SUMMARIES_NOTE;
 use conclave_audit::residency::Verdict;
 use conclave_kms::access::default_key_policy;
 use conclave_proto::DrillVerdict;
@@ -52,7 +53,9 @@ impl Evidence<'_> {
         let domain = account.is_further().then(|| {
             "Only the first account's report verifies the audit log, and covers nodes, residency, drills and backups.".to_owned()
         });
-        others.into_iter().chain(domain).collect()
+        let summaries =
+            self.verified.filter(|it| it.summarized > 0).map(|_| SUMMARIES_NOTE.to_owned());
+        others.into_iter().chain(domain).chain(summaries).collect()
     }
 
     /// The size and the root hash of a verified log, for `--expect`.
@@ -124,6 +127,12 @@ impl Evidence<'_> {
             "The hash chain, the signature of the checkpoint and the signatures of approvers are verified. Past events in this report come from these entries. The present keys, rights and settings come from the API.",
             "Pass the checkpoint as --expect next time, to prove that the log has only grown.",
         ]);
+        let summaries = format!(
+            "For the entries before {}, only the signed summaries of the archive were read. With --expect, every entry is read.",
+            verified.summarized
+        );
+        let table =
+            table.with_notes(&Vec::from_iter((verified.summarized > 0).then_some(summaries)));
         let gaps = if self.log.coverage.is_complete(0) { "" } else { ", with gaps" };
         let summary = format!("verified up to a signed checkpoint of {} entries{gaps}", point.size);
         Chapter { title: title::LOG, summary, command: "audit verify", tables: vec![table] }

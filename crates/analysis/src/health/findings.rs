@@ -154,6 +154,26 @@ fn meaning(kind: FindingKind) -> Meaning {
             "gets no acknowledgement from a target",
             "read the reason in the leader's log, and repair the target. The nodes keep the events",
         ),
+        FindingKind::ArchiveUnreachable => warning(
+            "audit shipping",
+            "does not see the audit archive",
+            "give all nodes the same bucket or shared directory in audit.archive_to, and check this node's mount or credentials",
+        ),
+        FindingKind::ArchiveBlocked => warning(
+            "disks",
+            "keeps more of the audit log than audit.local_gib",
+            "remove the cause before the disks are full; no entry is lost. See docs/guides/audit-archive.md",
+        ),
+        FindingKind::ArchiveDamaged => warning(
+            "audit shipping",
+            "knows of damage in the audit archive",
+            "check the storage, and run `conclave audit verify --audit-archive LOCATION`. This warning ends after a day",
+        ),
+        FindingKind::ArchiveWindowTooLarge => warning(
+            "disks",
+            "has too small a disk for audit.local_gib",
+            "lower audit.local_gib on all nodes, or enlarge the disk",
+        ),
         FindingKind::AuditHistoryPartial => warning(
             "nodes",
             "has a partial audit history, and answers no search and makes no backup",

@@ -1,5 +1,7 @@
 //! The parts of a period about which the audit log is silent.
 
+use std::ops::Range;
+
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_proto::audit::{Entry, Outcome};
@@ -32,17 +34,27 @@ impl Coverage {
         if index < self.next_index {
             return false;
         }
-        if index > self.next_index {
-            let (first, last, time) = (self.next_index, index - 1, utc(entry.time_ms));
+        self.add_range(index..index + 1, entry.time_ms);
+        self.add_event(entry);
+        true
+    }
+
+    /// Takes the next entries at once. The first of them has the time `first_ms`.
+    pub fn add_range(&mut self, entries: Range<u64>, first_ms: u64) {
+        if entries.start > self.next_index {
+            let (first, last, time) = (self.next_index, entries.start - 1, utc(first_ms));
             let gap = format!(
                 "the entries {first} to {last}, before {time}, are archived or missing, and were not read"
             );
-            self.gaps.push((entry.time_ms, gap));
+            self.gaps.push((first_ms, gap));
         }
-        self.next_index = index + 1;
-        self.start_ms.get_or_insert(entry.time_ms);
-        self.add_event(entry);
-        true
+        self.next_index = entries.end;
+        self.start_ms.get_or_insert(first_ms);
+    }
+
+    /// A log from `start_ms` on. Each of its `gaps` has the time of its end, and a description.
+    pub fn with_gaps(start_ms: u64, gaps: Vec<(u64, String)>) -> Self {
+        Self { start_ms: Some(start_ms), gaps, next_index: 0 }
     }
 
     /// Notes a migration or a recovery that a search has found.

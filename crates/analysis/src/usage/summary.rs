@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use conclave_audit::accounts::caller_account;
 use conclave_audit::action::Class;
+use conclave_audit::archive::network;
 use conclave_audit::repeats::RepeatDetector;
 use conclave_audit::subject::session_role;
 use conclave_input::time::DAY_MS;
@@ -91,8 +92,19 @@ pub struct UsageRow {
 impl Usage {
     /// Counts an entry. The caller passes each entry once.
     pub fn add(&mut self, entry: &Entry) {
-        self.cover_from(entry.time_ms);
         let is_repeat = self.repeats.is_repeat(entry);
+        self.add_many(entry, 1, is_repeat.into());
+    }
+
+    /// Takes an entry that a summary has counted already, so that its later repeats are recognized.
+    pub fn remember(&mut self, entry: &Entry) {
+        self.repeats.is_repeat(entry);
+    }
+
+    /// Counts `entries` entries like `entry`, of which `repeats` are repeats.
+    pub fn add_many(&mut self, entry: &Entry, entries: u64, repeats: u64) {
+        self.cover_from(entry.time_ms);
+        let count = entries - repeats;
         let (principal, day) = (self.intern(&entry.principal), entry.time_ms / DAY_MS);
         // Only the check has the key behind the alias of a denied request.
         let named = entry.resources.iter().chain(entry.checks.iter().map(|check| &check.resource));
@@ -106,17 +118,17 @@ impl Usage {
             let group =
                 Group { key, principal: principal.clone(), day, action, outcome: outcome(entry) };
             let tally = self.tallies.entry(group).or_default();
-            tally.count += u64::from(!is_repeat);
-            tally.repeats += u64::from(is_repeat);
+            tally.count += count;
+            tally.repeats += repeats;
             tally.last_ms = tally.last_ms.max(entry.time_ms);
         }
         let activity = self.days.entry((principal.clone(), day)).or_default();
         let decrypts =
             Class::of(&entry.action) == Class::Decrypts && entry.outcome() == Outcome::Success;
         let is_denied = entry.outcome() == Outcome::Denied;
-        activity.decryptions += u64::from(decrypts && !is_repeat);
-        activity.denials += u64::from(is_denied && !is_repeat);
-        activity.repeats += u64::from((decrypts || is_denied) && is_repeat);
+        activity.decryptions += u64::from(decrypts) * count;
+        activity.denials += u64::from(is_denied) * count;
+        activity.repeats += u64::from(decrypts || is_denied) * repeats;
         // Without a check, the caller may only have claimed the name.
         if !entry.checks.is_empty() {
             activity.networks.extend(network(&entry.source_address));
@@ -240,14 +252,6 @@ fn qualified<'a>(account: Option<&str>, right: &'a str) -> Cow<'a, str> {
         Some(account) => format!("{account}:{right}").into(),
         None => right.into(),
     }
-}
-
-/// The first address of the /24 or the /48 around `host:port`: the usual size of a site.
-fn network(address: &str) -> Option<IpAddr> {
-    Some(match address.parse::<SocketAddr>().ok()?.ip().to_canonical() {
-        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() >> 8 << 8).into(),
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 80 << 80).into(),
-    })
 }
 
 pub(super) fn network_text(first: &IpAddr) -> String {

@@ -15,5 +15,6 @@ mod remedies;
 mod report;
 mod rights;
 mod services;
+mod summaries;
 mod teams;
 mod usage;

@@ -30,6 +30,7 @@ impl<'a> Inputs<'a> {
         let key = SigningKey::from_seed(&Key::from_slice(&[7; 32]).unwrap());
         let end = Head::genesis(&[0; 16]);
         let verified = Report {
+            summarized: 0,
             signed_by: VerifierKey::new(origin.as_str(), key.verifying_key()).unwrap(),
             checkpoint: Checkpoint::of(origin, &end, model.now_ms),
             first: 0,

@@ -41,7 +41,7 @@ pub enum GapKind {
 impl Gap {
     pub(super) fn missing_entries(missing: &Range<u64>) -> Self {
         let message = format!(
-            "entries {} to {} are missing: they are archived, or their export was not given. Give all exports with --history, oldest first",
+            "entries {} to {} are missing: they are archived, or their export was not given. Give all exports with --history, oldest first, or the archive with --audit-archive",
             missing.start,
             missing.end - 1
         );

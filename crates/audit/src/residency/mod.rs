@@ -38,6 +38,7 @@ pub use report::{
 use report::{find_violations, judge_pin, sum_backups};
 
 use crate::action::AuditAction;
+use crate::archive::Summary;
 use crate::parameters::{COMPROMISED, CREATED, LOSSLESS, REPLICA_REGION, Step, parameter};
 
 /// The verified log of one of several linked domains.
@@ -130,6 +131,17 @@ impl DomainHistory {
         {
             self.unreadable.entry(entry.action.clone()).or_insert(at.index);
         }
+    }
+
+    /// Takes the summary of the next archived file, which has every entry that tells the fold
+    /// something new.
+    pub fn push_summary(&mut self, summary: &Summary) {
+        self.skip_to(summary.link.entries.start);
+        for (place, entry) in summary.entries() {
+            self.size = self.size.max(place.index);
+            self.push(Moment { index: place.index, time_ms: place.time_ms }, entry);
+        }
+        self.size = self.size.max(summary.link.entries.end);
     }
 
     /// Notes that the log goes on at `index`, as the header of an export states.

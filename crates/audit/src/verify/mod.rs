@@ -332,6 +332,7 @@ impl Verifier {
             first_ms: earlier.and_then(|it| it.first_ms).into_iter().chain(chain.first_ms).min(),
             last_ms: chain.last_ms.or(earlier.and_then(|earlier| earlier.last_ms)),
             signed_by: chain.key.clone(),
+            summarized: 0,
             expectations_met: self.expected.partition_point(|expected| expected.size <= size),
         });
         self.state = VerifierState::Done;

@@ -26,6 +26,8 @@ pub struct Report {
     /// The number of expectations (sizes and hashes that the auditor noted earlier), all of them
     /// met.
     pub expectations_met: usize,
+    /// A caller has read only the archive's summaries of the entries before this index.
+    pub summarized: u64,
 }
 
 impl fmt::Display for Report {

@@ -1,8 +1,9 @@
 //! Exports that begin after entry 0, and series of exports.
 
-use crate::common::{audit_key, head, header, lines};
+use crate::common::{audit_key, head, header, lines, origin};
 use conclave_audit::export::{Header, Line};
-use conclave_audit::{Expectation, Finding, Head, Report, Verifier};
+use conclave_audit::{Checkpoint, Expectation, Finding, Head, Report, Verifier, VerifierKey};
+use conclave_crypto::{Key, SigningKey};
 
 /// The export of the entries `first..end`.
 fn export(first: u64, end: u64) -> Vec<u8> {
@@ -86,4 +87,36 @@ fn a_later_header_with_another_domain_id_is_found() {
     let other = Line::Header(Header { start: head(3), domain: [9; 16], ..header() }).encode();
     let exports = [export(0, 3), other, lines(9)[4..].concat()];
     assert_eq!(verify(verifier(&[]), &exports), Err(Finding::Origin));
+}
+
+/// The export of `first..end` under a replaced key. With `is_forged`, its holder has rewritten it.
+fn old_export(first: u64, end: u64, is_forged: bool) -> Vec<u8> {
+    let key = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
+    let audit_key = VerifierKey::new(origin().as_str(), key.verifying_key()).unwrap();
+    let mut chain = head(first);
+    let mut file = Line::Header(Header { audit_key, start: head(first), ..header() }).encode();
+    for line in &lines(end)[first as usize + 1..=end as usize] {
+        let Ok(Line::Entry(mut entry)) = Line::parse(line) else { panic!("no entry") };
+        entry.data.session += u64::from(is_forged);
+        entry.hash = chain.append(&entry.data);
+        file.extend(Line::Entry(entry).encode());
+    }
+    [file, Line::Checkpoint(Checkpoint::of(origin(), &chain, 0).sign(&key)).encode()].concat()
+}
+
+#[test]
+fn a_replaced_key_counts_only_where_the_given_key_covers_its_entries() {
+    let whole = verify(verifier(&[]), &[export(0, 9)]);
+    for first in [2, 4] {
+        assert_eq!(verify(verifier(&[]), &[old_export(0, 4, false), export(first, 9)]), whole);
+        let altered = verify(verifier(&[]), &[old_export(0, 4, true), export(first, 9)]);
+        assert!(matches!(altered, Err(Finding::Expected { .. })), "{altered:?}");
+    }
+    let alone = vec![old_export(0, 4, false)];
+    let appended = vec![export(0, 4), old_export(4, 9, true)];
+    let before_a_gap = vec![old_export(0, 4, true), export(5, 9)];
+    for exports in [alone, appended, before_a_gap] {
+        let found = verify(verifier(&[]).with_gaps(), &exports);
+        assert!(matches!(found, Err(Finding::OtherKey { .. })), "{found:?}");
+    }
 }

@@ -76,11 +76,14 @@ impl RootDir {
     /// Begins a file, and creates a missing subfolder.
     pub(super) fn create(&self, object: &str) -> io::Result<NewFile> {
         let (subfolder, name) = split(object);
-        match fs::mkdirat(&self.0, subfolder, Mode::from(0o777)) {
-            Ok(()) | Err(Errno::EXIST) => fs::fsync(&self.0)?,
-            Err(error) => return Err(error.into()),
+        let mut dir = self.0.try_clone()?;
+        for part in subfolder.split('/') {
+            match fs::mkdirat(&dir, part, Mode::from(0o777)) {
+                Ok(()) | Err(Errno::EXIST) => fs::fsync(&dir)?,
+                Err(error) => return Err(error.into()),
+            }
+            dir = open_subfolder(&dir, part)?;
         }
-        let dir = self.subfolder(subfolder)?;
         let partial_name = format!("{name}.{}{PARTIAL}", uuid::Uuid::new_v4().simple());
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = fs::openat(&dir, &partial_name, flags, Mode::from(0o644))?;
@@ -102,19 +105,27 @@ impl RootDir {
         }
     }
 
-    fn subfolder(&self, name: &str) -> io::Result<OwnedFd> {
-        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        match fs::openat(&self.0, name, flags, Mode::empty()) {
-            Err(Errno::NOTDIR) => Err(io::Error::other(format!("{name} is a link or a file"))),
-            dir => Ok(dir?),
+    fn subfolder(&self, path: &str) -> io::Result<OwnedFd> {
+        match path.rsplit_once('/') {
+            Some((parent, name)) => open_subfolder(&self.subfolder(parent)?, name),
+            None => open_subfolder(&self.0, path),
         }
     }
 }
 
+fn open_subfolder(parent: &OwnedFd, name: &str) -> io::Result<OwnedFd> {
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    match fs::openat(parent, name, flags, Mode::empty()) {
+        Err(Errno::NOTDIR) => Err(io::Error::other(format!("{name} is a link or a file"))),
+        dir => Ok(dir?),
+    }
+}
+
 impl Listing {
-    /// Adds the next regular files to `files`. Returns `None` at the end.
+    /// Adds the next entries of the type `wanted` to `files`. Returns `None` at the end.
     pub(super) fn read_some(
         mut self,
+        wanted: FileType,
         files: &mut Vec<(String, SystemTime)>,
     ) -> io::Result<Option<Self>> {
         for _ in 0..ENTRIES_PER_CALL {
@@ -125,7 +136,7 @@ impl Listing {
                 Err(Errno::NOENT) => continue,
                 stat => stat?,
             };
-            if FileType::from_raw_mode(stat.st_mode).is_file() {
+            if FileType::from_raw_mode(stat.st_mode) == wanted {
                 let seconds = u32::try_from(stat.st_mtime).unwrap_or(u32::MAX).into();
                 let changed = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
                 files.push((format!("{}/{name}", self.subfolder), changed));
@@ -162,5 +173,5 @@ impl Drop for NewFile {
 }
 
 fn split(object: &str) -> (&str, &str) {
-    object.split_once('/').expect("every object is in a subfolder")
+    object.rsplit_once('/').expect("every object is in a subfolder")
 }

@@ -15,12 +15,13 @@ use std::time::{Duration, SystemTime};
 
 use conclave_neighbour::Neighbour;
 use futures::StreamExt;
+use rustix::fs::FileType;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
 
 pub(crate) use self::files::PARTIAL;
 use self::files::RootDir;
-use crate::neighbours::{Handle, call, directory_neighbour};
+use crate::neighbours::{Handle, call};
 
 /// The bytes that one call reads or writes.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -35,19 +36,32 @@ pub(crate) struct LocalStorage {
 
 impl LocalStorage {
     /// Blocks. Each later call fails after `wait_max` without progress.
-    pub(crate) fn open(path: &Path, wait_max: Duration) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, neighbour: Neighbour, wait_max: Duration) -> io::Result<Self> {
         let root = Arc::new(Handle::new(RootDir::open(path)?));
-        Ok(Self { root, neighbour: directory_neighbour(path), wait_max })
+        Ok(Self { root, neighbour, wait_max })
     }
 
     /// The regular files in a subfolder, with the time of their last change.
     pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Vec<(String, SystemTime)>> {
+        self.list_type(subfolder, FileType::RegularFile).await
+    }
+
+    pub(crate) async fn list_folders(&self, subfolder: &str) -> io::Result<Vec<String>> {
+        let folders = self.list_type(subfolder, FileType::Directory).await?;
+        Ok(folders.into_iter().map(|(path, _)| path).collect())
+    }
+
+    async fn list_type(
+        &self,
+        subfolder: &str,
+        wanted: FileType,
+    ) -> io::Result<Vec<(String, SystemTime)>> {
         let subfolder = subfolder.to_owned();
         let mut rest = self.run(move |root| Ok(root.list(&subfolder)?.map(Handle::new))).await?;
         let mut files = Vec::new();
         while let Some(listing) = rest {
             let step = self.run(move |_| {
-                let rest = listing.into_inner().read_some(&mut files)?;
+                let rest = listing.into_inner().read_some(wanted, &mut files)?;
                 Ok((rest.map(Handle::new), files))
             });
             (rest, files) = step.await?;
@@ -114,7 +128,8 @@ mod tests {
     #[tokio::test]
     async fn long_files_and_long_listings_stay_whole_across_calls() {
         let dir = tempfile::tempdir().unwrap();
-        let storage = LocalStorage::open(dir.path(), Duration::MAX).unwrap();
+        let storage =
+            LocalStorage::open(dir.path(), Neighbour::new("a directory"), Duration::MAX).unwrap();
         for bytes in [1, CHUNK_BYTES, 2 * CHUNK_BYTES + 1] {
             let content = Vec::from_iter((0..bytes).map(|at| (at % 251) as u8));
             storage.write("a/file", &content[..]).await.unwrap();
@@ -134,7 +149,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [mount_point, server] = ["mount", "server"].map(|name| dir.path().join(name));
         fs::create_dir(&mount_point).unwrap();
-        let storage = LocalStorage::open(&mount_point, Duration::MAX).unwrap();
+        let storage =
+            LocalStorage::open(&mount_point, Neighbour::new("a directory"), Duration::MAX).unwrap();
         fs::rename(&mount_point, &server).unwrap();
         fs::create_dir(&mount_point).unwrap();
         storage.write("a/file", &b"key"[..]).await.unwrap();

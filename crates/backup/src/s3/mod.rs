@@ -134,6 +134,13 @@ impl S3Storage {
         Ok(objects)
     }
 
+    pub(crate) async fn list_folders(&self, subfolder: &str) -> io::Result<Vec<String>> {
+        let folder = self.path(subfolder);
+        let listing = with_retries(|| self.client.list_with_delimiter(Some(&folder))).await?;
+        let names = listing.common_prefixes.iter().filter_map(Path::filename);
+        Ok(names.map(|name| format!("{subfolder}/{name}")).collect())
+    }
+
     /// Returns the length too. The download begins with the first read.
     pub(crate) async fn read(
         &self,

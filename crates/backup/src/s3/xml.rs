@@ -36,7 +36,7 @@ impl StoreError {
     }
 }
 
-/// A page of a listing without subfolders, and without the objects whose names no backup uses.
+/// A page of a listing without the objects and subfolders whose names no backup or archive uses.
 /// `object_store` refuses a whole page for one key with `//` or a control character.
 ///
 /// Returns `None` if the body is not a listing. `object_store` would take any XML, and so the page
@@ -46,14 +46,17 @@ pub fn without_foreign_objects(body: &[u8]) -> Option<String> {
     if !body.contains("<ListBucket") {
         return None;
     }
-    let body = retain_elements(&body, "CommonPrefixes", |_| false)?;
+    let body = retain_elements(&body, "CommonPrefixes", |folder| {
+        let path = element(folder, "Prefix").and_then(|prefix| prefix.strip_suffix('/'));
+        path.is_some_and(is_plain_key)
+    })?;
     retain_elements(&body, "Contents", |object| element(object, "Key").is_some_and(is_plain_key))
 }
 
 fn is_plain_key(key: &str) -> bool {
     let name = key.rsplit('/').next().unwrap_or_default();
     key.split('/').all(|part| !matches!(part, "" | "." | ".."))
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-=".contains(&byte))
 }
 
 /// The content of the first element with this name.

@@ -60,12 +60,21 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     }
     let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
     name_further_accounts(&client, &mut model).await?;
+    let archive = app.audit_source(&client).await?.archive;
+    let reads_all = !args.history.is_empty() || !args.expect.is_empty();
+    if let Some(archive) = archive.as_ref().filter(|_| !reads_all) {
+        let reading = readers.read_summaries(archive, |summary| log.add_summary(&model, summary));
+        app.wait("reading the archive", reading).await?;
+    }
     let mut visit = |line: &Line| {
         if let Line::Entry(exported) = line {
             log.add_for(&model, exported.index, &exported.entry);
         }
     };
     readers.read_files(&args.history, &mut visit)?;
+    if let Some(archive) = archive.as_ref().filter(|_| reads_all) {
+        readers.read_archive(archive, &mut visit).await?;
+    }
     app.wait("verifying the audit log", readers.read_cluster(&client, visit)).await?;
     let (logs, verified) = readers.finish()?;
     let (inventory, status) = read_keys(app, &client, Some(&mut model)).await?;

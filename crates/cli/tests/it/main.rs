@@ -12,6 +12,7 @@
 )]
 
 mod access;
+mod archive;
 mod attacks;
 mod certificates;
 mod commands;

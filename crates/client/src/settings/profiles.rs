@@ -30,6 +30,8 @@ pub struct Profile<K> {
     pub tls: TlsFiles,
     /// Verifies the signature of the audit log.
     pub audit_key: Option<K>,
+    /// The location of the audit archive: a URL, or a path that starts at the file of profiles.
+    pub audit_archive: Option<String>,
 }
 
 /// At least one profile, sorted by name. No two profiles have the same domain id.
@@ -79,6 +81,7 @@ struct Table {
     client_cert: PathBuf,
     client_key: PathBuf,
     audit_key: Option<String>,
+    audit_archive: Option<String>,
 }
 
 fn parse<K: FromStr<Err: Display>>(text: &str, folder: &Path) -> Result<Vec<Profile<K>>, String> {
@@ -132,5 +135,11 @@ fn parse_table<K: FromStr<Err: Display>>(
             key: locate("client_key", table.client_key)?,
         },
         audit_key: audit_key.transpose().map_err(|error| format!("audit_key: {error}"))?,
+        audit_archive: table.audit_archive.map(|text| {
+            match text.is_empty() || text.contains("://") {
+                true => text,
+                false => folder.join(text).display().to_string(),
+            }
+        }),
     })
 }

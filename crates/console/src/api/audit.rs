@@ -112,7 +112,7 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
     }
     let command = filters.command(scope.is_some()).to_text(&call.domain.name);
     let mut notes = Vec::from_iter(scope.and_then(|scope| scope.note));
-    let mut search = Search::start(call.client(), request.clone()).await?;
+    let mut search = Search::start(&call.client().into(), request.clone()).await?;
     let mut items = Vec::new();
     let mut hidden = 0;
     let mut next = None;
@@ -134,7 +134,7 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
     let mut archived = 0;
     if next.is_none() {
         let has_no_match = items.is_empty() && hidden == 0;
-        let lost = warn_of_lost_entries(call.client(), &request, has_no_match).await?;
+        let lost = warn_of_lost_entries(&call.client().into(), &request, has_no_match).await?;
         notes.extend(lost.iter().map(|warning| format!("Incomplete: {warning}.")));
         archived = call.client().head(AuditHeadRequest::default()).await?.value.first;
     }
@@ -202,13 +202,13 @@ pub(super) async fn aliases(call: Call, AliasesRequest { arns }: AliasesRequest)
 /// `None` if `resource` is no key.
 async fn find_key_scope(call: &Call, resource: &str) -> Result<Option<KeyScope>, InspectError> {
     if is_alias(resource) || is_key_id(resource) || resource.contains(":key/") {
-        return read_key_scope(call.client(), resource).await.map(Some);
+        return read_key_scope(&call.client().into(), resource).await.map(Some);
     }
     if resource.is_empty() || resource.contains([':', '/']) {
         return Ok(None);
     }
     // As on the command line, a bare name is an alias. Otherwise it may be the name of a node.
-    match read_key_scope(call.client(), &alias_name(resource)).await {
+    match read_key_scope(&call.client().into(), &alias_name(resource)).await {
         Err(error)
             if [NOT_FOUND, ACCESS_DENIED, Exception::Validation.name()].contains(&error.name()) =>
         {
@@ -220,7 +220,7 @@ async fn find_key_scope(call: &Call, resource: &str) -> Result<Option<KeyScope>,
 
 pub(super) async fn entry(call: Call, EntryRequest { index }: EntryRequest) -> CallResult {
     let request = ListAuditRequest { first: index, limit: 1, ..Default::default() };
-    let found = Search::start(call.client(), request).await?.next().await?;
+    let found = Search::start(&call.client().into(), request).await?.next().await?;
     Ok(entry_json(&found.filter(|item| item.index == index).ok_or_else(|| no_entry(index))?))
 }
 
@@ -234,9 +234,9 @@ pub(super) async fn key_use(
         limit: if all { 0 } else { QUICK_SUM_ENTRIES + 1 },
         ..Default::default()
     };
-    read_key_scope(call.client(), &arn).await?.limit(&mut request);
+    read_key_scope(&call.client().into(), &arn).await?.limit(&mut request);
 
-    let mut search = Search::start(call.client(), request).await?;
+    let mut search = Search::start(&call.client().into(), request).await?;
     let deadline = Instant::now() + QUICK_SUM_TIME;
     let mut usage = Usage::default();
     let mut entries = 0;

@@ -76,7 +76,7 @@ pub(super) async fn backups(call: Call) -> CallResult {
         limit: BACKUP_ENTRIES_MAX,
         ..Default::default()
     };
-    let mut search = Search::start(call.client(), request).await?;
+    let mut search = Search::start(&call.client().into(), request).await?;
     let mut entries = Vec::new();
     while let Some(item) = search.next().await? {
         if item.entry.as_ref().is_some_and(ends_backup) {

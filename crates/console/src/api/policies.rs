@@ -119,7 +119,7 @@ pub(super) async fn replay(
     };
     let planned = planned.map_err(CallError::invalid)?;
     let report = |progress| call.report(progress, None);
-    Ok(access::replay(call.client(), current, planned, since_ms, &report).await?.to_json())
+    Ok(access::replay(&call.client().into(), current, planned, since_ms, &report).await?.to_json())
 }
 
 impl Action for SaveRequest {

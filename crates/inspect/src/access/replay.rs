@@ -7,13 +7,13 @@ use conclave_client::Client;
 use conclave_proto::audit::Entry;
 
 use super::load::load_key;
-use crate::audit::{Search, SearchProgress, collect, read_coverage};
+use crate::audit::{AuditSource, Search, SearchProgress, collect, read_coverage};
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, except};
 use crate::error::InspectError;
 
 /// Replays the requests since `since_ms` that `planned` can decide differently.
 pub async fn replay(
-    client: &Client,
+    source: &AuditSource,
     current: Model,
     planned: Model,
     since_ms: u64,
@@ -22,11 +22,11 @@ pub async fn replay(
     let mut replay = Replay::new(current, planned);
     let searches = replay.searches(since_ms);
     for (number, request) in searches.iter().enumerate() {
-        let mut search = Search::start(client, request.clone()).await?;
+        let mut search = Search::start(source, request.clone()).await?;
         while let Some(item) = search.next_reporting(&mut on_progress).await? {
             let Some(entry) = item.entry.filter(|entry| replay.includes(entry)) else { continue };
             if replay.first_search_of(&entry) == Some(number)
-                && load_keys_of(client, &mut replay, &entry).await?
+                && load_keys_of(&source.client, &mut replay, &entry).await?
             {
                 replay.decide(item.index, entry);
             }
@@ -34,12 +34,14 @@ pub async fn replay(
     }
     let mut aliases = BTreeMap::new();
     for request in replay.alias_searches(since_ms) {
-        aliases.extend(collect(client, request).await?);
+        aliases.extend(collect(source, request).await?);
     }
     replay.warn_of_moved_aliases(aliases.values());
     let mut report = replay.finish();
     if !searches.is_empty() {
-        report.warnings.extend(read_coverage(client).await?.gaps(since_ms).map(str::to_owned));
+        report
+            .warnings
+            .extend(read_coverage(source, since_ms).await?.gaps(since_ms).map(str::to_owned));
     }
     Ok(report)
 }

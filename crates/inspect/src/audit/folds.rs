@@ -7,7 +7,7 @@ use conclave_analysis::account::CallerAccount;
 use conclave_analysis::evidence::LogEvidence;
 use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::text::utc;
-use conclave_analysis::usage::{Coverage, Usage};
+use conclave_analysis::usage::Coverage;
 use conclave_audit::accounts::caller_account;
 use conclave_audit::action::AuditAction;
 use conclave_client::Client;
@@ -17,15 +17,41 @@ use conclave_proto::v1::{
     StatusRequest,
 };
 
-use super::search::{Search, SearchProgress, collect};
+use super::search::{Search, collect};
+use super::source::AuditSource;
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, except, retry_throttled};
 use crate::error::InspectError;
 
 /// The start and the gaps of the log. Read the coverage after the entries, so that it includes a
-/// concurrent archiving.
-pub async fn read_coverage(client: &Client) -> Result<Coverage, InspectError> {
+/// concurrent archiving, and the files that the archive lacks. It holds from `since_ms` on.
+pub async fn read_coverage(source: &AuditSource, since_ms: u64) -> Result<Coverage, InspectError> {
+    let Some(archive) = &source.archive else { return read_kept_coverage(source).await };
+    let first_kept = source.client.head(AuditHeadRequest::default()).await?.value.first;
+    let mut events = BTreeMap::new();
+    for action in [AuditAction::MigrateDomain, AuditAction::RecoverDomain] {
+        let request =
+            ListAuditRequest { action: action.name().to_owned(), since_ms, ..Default::default() };
+        events.extend(collect(source, request).await?);
+    }
+    let links = archive.links(0..u64::MAX, since_ms).await?;
+    if links.is_empty() && first_kept == 0 {
+        return read_kept_coverage(source).await;
+    }
+    let gaps = archive.gaps();
+    let start_ms = match links.first() {
+        // Otherwise the log reaches back beyond the period.
+        Some(oldest) if oldest.entries.start == 0 || !gaps.is_empty() => oldest.first_ms,
+        _ => since_ms,
+    };
+    let mut coverage = Coverage::with_gaps(start_ms, gaps);
+    events.values().for_each(|entry| coverage.add_event(entry));
+    Ok(coverage)
+}
+
+async fn read_kept_coverage(source: &AuditSource) -> Result<Coverage, InspectError> {
+    let client = &source.client;
     // `MigrateDomain` is the second entry.
-    let oldest = collect(client, ListAuditRequest { limit: 2, ..Default::default() }).await?;
+    let oldest = collect(source, ListAuditRequest { limit: 2, ..Default::default() }).await?;
     let mut coverage = Coverage::default();
     match oldest.first_key_value() {
         Some((1.., entry)) if is_further_account(client).await? => {
@@ -38,19 +64,26 @@ pub async fn read_coverage(client: &Client) -> Result<Coverage, InspectError> {
             }
         }
     }
-    add_recoveries(client, &mut coverage).await?;
+    add_recoveries(source, &mut coverage).await?;
     Ok(coverage)
 }
 
 /// Warnings for a listing that has reached the start of its period: a migration or a recovery has
 /// cut requests of the period from the log.
 pub async fn warn_of_lost_entries(
-    client: &Client,
+    source: &AuditSource,
     request: &ListAuditRequest,
     found_nothing: bool,
 ) -> Result<Vec<String>, InspectError> {
     let ListAuditRequest { principal, action, resource, outcome, emergency, since_ms, .. } =
         request;
+    if source.archive.is_some() {
+        return Ok(read_coverage(source, *since_ms)
+            .await?
+            .gaps(*since_ms)
+            .map(str::to_owned)
+            .collect());
+    }
     let filters = [principal, action, resource, outcome];
     // A listing of all entries shows the migration and the recoveries themselves.
     if !found_nothing && !emergency && filters.iter().all(|text| text.is_empty()) {
@@ -58,7 +91,7 @@ pub async fn warn_of_lost_entries(
     }
     // `MigrateDomain` follows `Init`.
     let second =
-        collect(client, ListAuditRequest { first: 1, limit: 1, ..Default::default() }).await?;
+        collect(source, ListAuditRequest { first: 1, limit: 1, ..Default::default() }).await?;
     let migration = second.values().find(|entry| {
         entry.time_ms > *since_ms && AuditAction::of(entry) == Some(AuditAction::MigrateDomain)
     });
@@ -69,7 +102,7 @@ pub async fn warn_of_lost_entries(
         )
     });
     let mut recoveries = Coverage::default();
-    add_recoveries(client, &mut recoveries).await?;
+    add_recoveries(source, &mut recoveries).await?;
     Ok(migration.into_iter().chain(recoveries.gaps(*since_ms).map(str::to_owned)).collect())
 }
 
@@ -78,32 +111,16 @@ async fn is_further_account(client: &Client) -> Result<bool, InspectError> {
     Ok(CallerAccount::of(&status).is_further())
 }
 
-async fn add_recoveries(client: &Client, coverage: &mut Coverage) -> Result<(), InspectError> {
+async fn add_recoveries(source: &AuditSource, coverage: &mut Coverage) -> Result<(), InspectError> {
     let action = AuditAction::RecoverDomain.name().to_owned();
-    let entries = collect(client, ListAuditRequest { action, ..Default::default() }).await?;
+    let entries = collect(source, ListAuditRequest { action, ..Default::default() }).await?;
     entries.values().for_each(|entry| coverage.add_event(entry));
     Ok(())
 }
 
 /// The sentences about the gaps of the log from `since_ms` on.
 pub async fn coverage(client: &Client, since_ms: u64) -> Result<Vec<String>, InspectError> {
-    Ok(read_coverage(client).await?.notes(since_ms))
-}
-
-/// Sums the entries that `request` finds.
-pub async fn read_usage(
-    client: &Client,
-    request: ListAuditRequest,
-    mut on_progress: impl FnMut(SearchProgress),
-) -> Result<(Usage, Coverage), InspectError> {
-    let mut usage = Usage::default();
-    let mut search = retry_throttled(client, || Search::start(client, request.clone())).await?;
-    while let Some(item) = search.next_reporting(&mut on_progress).await? {
-        item.entry.iter().for_each(|entry| usage.add(entry));
-    }
-    let coverage = read_coverage(client).await?;
-    usage.cover_from(request.since_ms.max(coverage.start_ms()));
-    Ok((usage, coverage))
+    Ok(read_kept_coverage(&client.into()).await?.notes(since_ms))
 }
 
 /// Folds all entries that a further account may list.
@@ -111,22 +128,24 @@ pub async fn read_listed_evidence(
     client: &Client,
     log: &mut LogEvidence,
 ) -> Result<(), InspectError> {
-    let start = || Search::start(client, ListAuditRequest::default());
+    let source = &client.into();
+    let start = || Search::start(source, ListAuditRequest::default());
     let mut search = retry_throttled(client, start).await?;
     while let Some(item) = search.next().await? {
         if let Some(entry) = &item.entry {
             log.add_listed(item.index, entry);
         }
     }
-    log.end_listing(read_coverage(client).await?);
+    log.end_listing(read_kept_coverage(source).await?);
     Ok(())
 }
 
 /// The policies of the keys of `scope`, which may be destroyed.
 pub async fn policy_history(
-    client: &Client,
+    source: &AuditSource,
     scope: &KeyScope,
 ) -> Result<PolicyHistory, InspectError> {
+    let client = &source.client;
     let mut present = Vec::new();
     // The history names a key by its ARN.
     for key in scope.keys.iter().filter(|key| key.starts_with("arn:")) {
@@ -137,7 +156,7 @@ pub async fn policy_history(
     }
     let mut request = ListAuditRequest::default();
     scope.limit(&mut request);
-    let mut history = fold(&read_changes(client, request, PolicyHistory::KEY_ACTIONS).await?);
+    let mut history = fold(&read_changes(source, request, PolicyHistory::KEY_ACTIONS).await?);
     for (key, policy) in present {
         history.add_present(key, KEY_POLICY_NAME, &policy);
     }
@@ -146,16 +165,16 @@ pub async fn policy_history(
 
 /// The policies of a role in the caller's account, which has the `present` policies.
 pub async fn role_history(
-    client: &Client,
+    source: &AuditSource,
     role: &str,
     present: &BTreeMap<String, String>,
 ) -> Result<PolicyHistory, InspectError> {
     let resource = format!("role/{role}");
     let request = ListAuditRequest { resource: resource.clone(), ..Default::default() };
-    let mut changes = read_changes(client, request, PolicyHistory::ROLE_ACTIONS).await?;
+    let mut changes = read_changes(source, request, PolicyHistory::ROLE_ACTIONS).await?;
     // The first account's auditors also find the roles of that name in the other accounts.
     if changes.iter().any(|entry| caller_account(entry).is_some()) {
-        let caller = client.get_caller_identity(GetCallerIdentityRequest {}).await?.value;
+        let caller = source.client.get_caller_identity(GetCallerIdentityRequest {}).await?.value;
         changes.retain(|entry| caller_account(entry).is_none_or(|id| id == caller.account));
     }
     let mut history = fold(&changes);
@@ -167,7 +186,7 @@ pub async fn role_history(
 
 /// A search for each action skips the uses of a busy key.
 async fn read_changes(
-    client: &Client,
+    source: &AuditSource,
     resources: ListAuditRequest,
     actions: &[AuditAction],
 ) -> Result<Vec<Entry>, InspectError> {
@@ -178,7 +197,7 @@ async fn read_changes(
             outcome: "success".to_owned(),
             ..resources.clone()
         };
-        entries.extend(collect(client, request).await?);
+        entries.extend(collect(source, request).await?);
     }
     Ok(entries.into_values().collect())
 }

@@ -9,6 +9,7 @@ use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, ExportAuditRequest, ListAuditRequest};
 
 use super::search::collect;
+use super::source::AuditSource;
 use super::stream::ExportStream;
 use crate::calls::{ACCESS_DENIED, except};
 use crate::error::InspectError;
@@ -43,12 +44,12 @@ pub async fn fetch_receipt(client: &Client, index: u64) -> Result<Option<Receipt
 /// The indexes of the oldest entries with this request id, at most `limit`. Empty also if the node
 /// refuses the search, because a caller may be allowed only to export.
 pub async fn find_request(
-    client: &Client,
+    source: &AuditSource,
     request_id: &str,
     limit: u64,
 ) -> Result<BTreeSet<u64>, InspectError> {
     let request_id = request_id.to_owned();
-    let found = collect(client, ListAuditRequest { request_id, limit, ..Default::default() }).await;
+    let found = collect(source, ListAuditRequest { request_id, limit, ..Default::default() }).await;
     let found = except(ACCESS_DENIED, except(Exception::Validation.name(), found))?.flatten();
     Ok(found.unwrap_or_default().into_keys().collect())
 }

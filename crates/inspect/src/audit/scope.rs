@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use conclave_analysis::account::account_in;
 use conclave_analysis::key_scope::KeyScope;
 use conclave_audit::accounts::caller_account;
+use conclave_audit::aliases::AliasHistory;
 use conclave_client::Client;
 use conclave_proto::Exception;
 use conclave_proto::audit::Entry;
 use conclave_proto::v1::{GetCallerIdentityRequest, GetKeyTombstoneRequest, ListAliasesRequest};
 
-use super::search::collect;
+use super::search::collect_among;
+use super::source::AuditSource;
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, is_alias, retry_throttled};
 use crate::error::InspectError;
 
 /// The keys that an id, an ARN or an alias stands for. The key or the alias may be gone.
-pub async fn read_key_scope(client: &Client, name: &str) -> Result<KeyScope, InspectError> {
+pub async fn read_key_scope(source: &AuditSource, name: &str) -> Result<KeyScope, InspectError> {
+    let client = &source.client;
     let (mut scope, not_found) = match key_resources(client, name.to_owned()).await {
         Ok((key, aliases)) => (KeyScope::of_key(key, aliases), None),
         Err(error) if error.name() == NOT_FOUND => (KeyScope::default(), Some(error)),
@@ -24,7 +27,7 @@ pub async fn read_key_scope(client: &Client, name: &str) -> Result<KeyScope, Ins
     if is_alias(name) {
         let mut entries = BTreeMap::new();
         for request in KeyScope::searches(name) {
-            entries.extend(collect(client, request).await?);
+            entries.extend(collect_among(source, request, AliasHistory::ACTIONS).await?);
         }
         let mut entries = Vec::from_iter(entries.into_values());
         keep_account_of(client, name, &mut entries).await?;

@@ -16,7 +16,7 @@
 //! any other missing segment is damage. `fill` closes a gap from its end, one segment at a time.
 //!
 //! `archive` removes the oldest segments, once a durable snapshot says that the history starts
-//! later.
+//! later, and the `readers` have passed them.
 
 mod archive;
 mod boundaries;
@@ -28,6 +28,7 @@ mod layout;
 mod offline;
 mod outline;
 mod read;
+mod readers;
 mod scan;
 mod scrub;
 #[cfg(test)]
@@ -38,6 +39,7 @@ mod verify;
 pub use self::error::AuditLogError;
 pub use self::gap::HistoryStatus;
 pub use self::read::CHAIN_ENTRIES_PER_READ_MAX;
+pub use self::readers::ReadPosition;
 
 pub(crate) use self::boundaries::BoundaryFile;
 pub(crate) use self::files::AuditLog;
@@ -46,5 +48,6 @@ pub(crate) use self::gap::{Gap, PublishedStatus};
 pub(crate) use self::layout::{ChainEnd, ChainPosition};
 pub(crate) use self::offline::{discard_gap, read_chain};
 pub(crate) use self::outline::OutlineFiles;
+pub(crate) use self::readers::Readers;
 pub(crate) use self::scrub::Scrub;
 pub(crate) use self::tree::read_leaf;

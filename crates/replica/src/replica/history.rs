@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::Replica;
+use crate::audit_log::ReadPosition;
 use crate::audit_log::{AuditLogError, HistoryStatus, read_leaf};
 use crate::history::{HistorySurvey, load_outlines, stop_if_damaged, survey_history};
 use crate::types::RaftId;
@@ -37,6 +38,16 @@ impl Replica {
             read_leaf(|| applied.audit_log(), at)
         });
         proof.inspect_err(|error| stop_if_damaged(&self.core, error))
+    }
+
+    /// Keeps the entries from `first` on readable for a limited time, even if they are archived.
+    pub fn begin_audit_read(&self, first: u64) -> ReadPosition {
+        self.core.applied.audit_readers.register(first)
+    }
+
+    /// The first index and the bytes of each segment on the disk, oldest first.
+    pub fn audit_segment_sizes(&self) -> Vec<(u64, u64)> {
+        self.core.applied.audit_log().segment_sizes()
     }
 
     /// Why the last attempt to fetch missing audit entries has failed.

@@ -89,8 +89,10 @@ impl SnapshotStore {
         let (path, gaps) = (temp_path.to_owned(), applied.audit_log().gaps().to_vec());
         let current = CheckedSnapshot { meta: meta.clone(), path, fingerprint, gaps };
         self.make_current(temp_path, current)?;
-        let archived = applied.audit_log().advance_start(start)?;
-        archived.remove();
+        if applied.audit_readers.permit_removal(start.head.size, std::time::Instant::now()) {
+            let archived = applied.audit_log().advance_start(start)?;
+            archived.remove();
+        }
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }
 }

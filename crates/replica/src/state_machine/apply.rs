@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::{self as proto, outcome};
@@ -26,6 +27,7 @@ use super::error::{ApplyError, RecordError};
 use super::index::BlobIndex;
 use super::recent::RecentEntries;
 use super::view::AppliedView;
+use crate::audit_log::Readers;
 use crate::audit_log::{
     AuditLog, AuditLogError, CHAIN_ENTRIES_PER_READ_MAX, HistoryStatus, PublishedStatus, open_gaps,
 };
@@ -45,6 +47,7 @@ const FILES_VERIFIED_BY_READ_MAX: usize = 3;
 pub(crate) struct AppliedState {
     pub(super) content: PoisoningLock<AppliedContent>,
     audit_log: Mutex<AuditLog>,
+    pub(crate) audit_readers: Readers,
     history: PublishedStatus,
     recent_entries: Mutex<RecentEntries>,
     applied_index: watch::Sender<u64>,
@@ -96,6 +99,7 @@ impl AppliedState {
             }),
             history: audit_log.published_status(),
             audit_log: Mutex::new(audit_log),
+            audit_readers: Readers::default(),
             recent_entries: Mutex::default(),
             applied_index,
             checkpoints: Mutex::default(),
@@ -166,13 +170,18 @@ impl AppliedState {
         self.recent_entries.lock().take(range)
     }
 
-    /// Whether the disk still has audit segments that are archived according to the applied state.
+    /// Whether the disk still has audit segments that are archived, and that no reader needs.
     /// False while the files are busy, because an install holds the lock for a long time.
     pub(crate) fn has_archived_segments(&self) -> bool {
         let Some(on_disk) = self.audit_log.try_lock().map(|log| log.first_segment()) else {
             return false;
         };
-        self.view().audit_start().is_ok_and(|start| start.segment > on_disk)
+        let start = self.view().audit_start();
+        let Some(start) = start.ok().filter(|start| start.segment > on_disk) else {
+            self.audit_readers.note_removal();
+            return false;
+        };
+        self.audit_readers.permit_removal(start.head.size, Instant::now())
     }
 
     /// [`AuditLog::write_buffered`], unless the files are busy.

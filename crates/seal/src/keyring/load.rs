@@ -12,10 +12,10 @@
 use std::collections::BTreeMap;
 
 use conclave_crypto::aead;
-use conclave_crypto::ed25519::{SigningKey, VerifyingKey};
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hmac::PreparedHmacKey;
 use conclave_crypto::secret::Key;
+use conclave_crypto::{SigningKey, VerifyingKey};
 use conclave_proto::record;
 use conclave_store::{BlobDigest, Kind, ReadError, RecordId, View};
 use prost::Message;

@@ -23,25 +23,50 @@ use crate::admin::procedure::AdminProcedure;
 use crate::audit::cursors::{cursor_record, target_settings};
 use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::audit::signer::AuditSigner;
+use crate::config::audit::Audit;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 
 /// The leader reads every entry that it archives. 16 segments take a few seconds.
 const SEGMENTS_PER_CALL: usize = 16;
 const FORGOTTEN_TARGETS_MAX: usize = 16;
-const RESOURCE: &str = "audit-log";
+pub(super) const RESOURCE: &str = "audit-log";
 
 /// The segments that may leave.
-struct Removable {
+pub(super) struct Removable {
     /// The number and the first index of each segment that may become the oldest, in order.
-    starts: Vec<(u64, u64)>,
+    pub(super) starts: Vec<(u64, u64)>,
     /// Why later segments stay.
-    limit: String,
+    pub(super) limit: String,
 }
 
 impl Removable {
+    /// All full segments from `start` on.
+    pub(super) fn after(hosted: &HostedDomain, start: &AuditStart) -> Self {
+        let later = hosted.replica.audit_segments().into_iter().filter(|it| it.0 > start.segment);
+        let starts = later.map(|(number, entries)| (number, entries.start)).collect();
+        Self { starts, limit: "the newest segment is not full".to_owned() }
+    }
+
+    /// Keeps the entries that a shipping target lacks, unless the target is `forgotten`.
+    pub(super) fn limit_to_cursors(
+        &mut self,
+        hosted: &HostedDomain,
+        config: &Audit,
+        forgotten: &[String],
+    ) -> Result<(), RequestError> {
+        for cursor in hosted.shipping_cursors(config.target_names())? {
+            if !forgotten.contains(&cursor.target) {
+                let (end, reason) =
+                    shipping_limit(&cursor, &target_settings(config, &cursor.target));
+                self.limit_to(end, reason);
+            }
+        }
+        Ok(())
+    }
+
     /// Keeps the entries from `end` on.
-    fn limit_to(&mut self, end: u64, reason: String) {
+    pub(super) fn limit_to(&mut self, end: u64, reason: String) {
         let allowed = self.starts.partition_point(|(_, first)| *first <= end);
         if allowed < self.starts.len() {
             self.starts.truncate(allowed);
@@ -65,6 +90,9 @@ pub(crate) async fn archive_audit(
     let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| {
         unavailable("only the leader archives, when it knows the clocks of a majority; include the leader in the endpoints")
     })?;
+    if request.export_checkpoint.is_empty() && !forget_targets.is_empty() {
+        return forget_without_export(procedure, forget_targets).await;
+    }
     hosted.require_complete_history()?;
     if let Some(survey) = hosted.find_too_few_copies(procedure.roster()?.voters()).await {
         return Err(precondition(format!(
@@ -112,6 +140,45 @@ pub(crate) async fn archive_audit(
     Ok(response)
 }
 
+/// Lets the leader trim the log again after a target is retired. No entry leaves by this call, and
+/// only the nodes' configuration can name an archive.
+async fn forget_without_export(
+    procedure: &AdminProcedure<'_>,
+    names: &[String],
+) -> Result<ArchiveAuditResponse, RequestError> {
+    if procedure.node.config.audit.archive.is_none() {
+        return Err(precondition(
+            "without audit.archive_to, a target is forgotten only together with an export; add --in",
+        ));
+    }
+    require_retired(procedure, names)?;
+    let cursors = procedure.hosted.shipping_cursors([])?.into_iter();
+    let known: Vec<String> =
+        cursors.map(|cursor| cursor.target).filter(|it| names.contains(it)).collect();
+    let writes = known.iter().map(|name| Write::delete(cursor_record(name))).collect();
+    procedure
+        .commit_result(Guards::new(), writes, &[("forgottenTargets", known.join(","))], &[RESOURCE])
+        .await?;
+    let first = procedure.hosted.audit_start()?.head.size;
+    Ok(ArchiveAuditResponse {
+        first,
+        removable_end: first,
+        limit: "no export was given".to_owned(),
+    })
+}
+
+fn require_retired(procedure: &AdminProcedure<'_>, names: &[String]) -> Result<(), RequestError> {
+    if let Some(name) =
+        procedure.node.config.audit.target_names().find(|name| names.iter().any(|it| it == name))
+    {
+        return Err(precondition(format!(
+            "the target {name} is still in the configuration of {}; remove the target on every node first",
+            procedure.hosted.name
+        )));
+    }
+    Ok(())
+}
+
 /// Applies all limits. Also returns the size of the exported log.
 async fn find_removable(
     procedure: &AdminProcedure<'_>,
@@ -121,23 +188,11 @@ async fn find_removable(
 ) -> Result<(Removable, u64), RequestError> {
     let (hosted, config) = (procedure.hosted, &procedure.node.config.audit);
     let export_size = check_export(hosted, request, start).await?;
-    let later = hosted.replica.audit_segments().into_iter().filter(|it| it.0 > start.segment);
-    let starts = later.map(|(number, entries)| (number, entries.start)).collect();
-    let mut removable = Removable { starts, limit: "the newest segment is not full".to_owned() };
+    let mut removable = Removable::after(hosted, start);
     removable.limit_to(export_size, format!("the export ends before entry {export_size}"));
 
-    if let Some(name) = config.target_names().find(|name| request.forget_targets.contains(name)) {
-        return Err(precondition(format!(
-            "the target {name} is still in the configuration of {}; remove the target on every node first",
-            hosted.name
-        )));
-    }
-    for cursor in hosted.shipping_cursors(config.target_names())? {
-        if !request.forget_targets.contains(&cursor.target) {
-            let (end, reason) = shipping_limit(&cursor, &target_settings(config, &cursor.target));
-            removable.limit_to(end, reason);
-        }
-    }
+    require_retired(procedure, &request.forget_targets)?;
+    removable.limit_to_cursors(hosted, config, &request.forget_targets)?;
     let backups = hosted.public_record(&public::VERIFIED_BACKUPS)?.unwrap_or_default();
     if let Some((end, reason)) = backup_limit(&backups, hosted.roster()?.last_recovery()) {
         removable.limit_to(end, reason);
@@ -154,7 +209,7 @@ async fn find_removable(
 
 /// The first entry that the backups keep on the nodes, and the reason. `None` for a domain without
 /// backups. The old group may have deleted the backups from before a recovery, so they do not count.
-fn backup_limit(list: &Backups, recovery: LastRecovery) -> Option<(u64, String)> {
+pub(super) fn backup_limit(list: &Backups, recovery: LastRecovery) -> Option<(u64, String)> {
     let own = list.backups.iter().filter(|backup| recovery.precedes(backup.log_index));
     match own.map(|backup| backup.audit_size).max() {
         Some(size) => Some((size, format!("the newest backup ends before entry {size}"))),
@@ -171,7 +226,7 @@ fn shipping_limit(cursor: &AuditCursor, settings: &TargetSettings) -> (u64, Stri
     }
     let reason = match settings.kind.is_empty() {
         true => format!(
-            "the target {target} is not in the leader's configuration; if the target is retired, add --forget-target {target}"
+            "the target {target} is not in the leader's configuration; if the target is retired, give `conclave audit archive` the flag --forget-target {target}"
         ),
         false => format!(
             "syslog cannot confirm that the target {target} has stored the events; check with `conclave audit gaps`, and set permits_archiving = true for the target on every node"

@@ -2,6 +2,7 @@
 //! position up to which each shipping target has acknowledged the log.
 
 use conclave_api::error::RequestError;
+use conclave_audit::archive::ARCHIVE_TARGET;
 use conclave_crypto::sha256;
 use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_store::{AuditStart, Kind, RecordId, View, public};
@@ -30,6 +31,7 @@ pub(crate) fn target_settings(config: &Audit, target: &str) -> TargetSettings {
     let (kind, permits_archiving) = match found.map(|found| &found.destination) {
         Some(Destination::Files(_)) => ("files", true),
         Some(Destination::Syslog(settings)) => ("syslog", settings.permits_archiving),
+        None if target == ARCHIVE_TARGET && config.archive.is_some() => ("archive", true),
         None => ("", false),
     };
     TargetSettings { kind: kind.to_owned(), permits_archiving }
@@ -45,7 +47,7 @@ impl HostedDomain {
     /// of `configured` without a record gets a cursor at the start of the kept history.
     pub(crate) fn shipping_cursors<'a>(
         &self,
-        configured: impl IntoIterator<Item = &'a String>,
+        configured: impl IntoIterator<Item = &'a str>,
     ) -> Result<Vec<AuditCursor>, RequestError> {
         let next = self.audit_start()?.head.size;
         let view = self.replica.view();
@@ -55,7 +57,7 @@ impl HostedDomain {
         }
         for target in configured {
             if cursors.iter().all(|cursor| cursor.target != *target) {
-                cursors.push(AuditCursor { target: target.clone(), next, ..Default::default() });
+                cursors.push(AuditCursor { target: target.to_owned(), next, ..Default::default() });
             }
         }
         cursors.sort_by(|a, b| a.target.cmp(&b.target));

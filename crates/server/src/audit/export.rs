@@ -27,6 +27,7 @@ pub(crate) async fn stream_export(
     send: &mpsc::Sender<Result<ExportAuditResponse, RequestError>>,
 ) -> Result<(), RequestError> {
     let hosted = &read.hosted;
+    let position = hosted.replica.begin_audit_read(first);
     let signer = AuditSigner::current(hosted)?;
     let header = export_header(read, &signer, first).await?;
     if receipt {
@@ -42,6 +43,7 @@ pub(crate) async fn stream_export(
                 send_item(send, Some(Item::Entry(export_entry(hosted, &chain_entry)?))).await?;
             }
             next = end;
+            position.advance_to(next);
         }
         send_item(send, Some(checkpoint.clone())).await?;
         if !follow {

@@ -44,6 +44,7 @@ pub(crate) async fn stream_list(
     }
     let filter = &filter;
     let size = hosted.replica.view().state().head().size;
+    let _position = hosted.replica.begin_audit_read(filter.first);
     let first = filter.first.max(hosted.audit_start()?.head.size).min(size);
     let (mut rest, mut left) = (first..size, filter.limit);
     let mut reported = Instant::now();

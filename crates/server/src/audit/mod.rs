@@ -2,6 +2,7 @@
 //! `execute` writes the entries.
 
 pub(crate) mod archive;
+pub(crate) mod archiver;
 pub(crate) mod cursors;
 pub(crate) mod export;
 pub(crate) mod index;

@@ -119,6 +119,6 @@ pub(crate) fn audit_read_failed(error: impl std::fmt::Display) -> RequestError {
 
 fn archived(start: u64) -> RequestError {
     precondition(format!(
-        "the audit entries before {start} are archived or were given up in a recovery; read the export that was given to `conclave audit archive`"
+        "the audit entries before {start} are archived or were given up in a recovery; read the archive with --audit-archive, or the export that was given to `conclave audit archive`"
     ))
 }

@@ -2,7 +2,7 @@
 
 use conclave_api::error::{RequestError, internal, unavailable};
 use conclave_audit::{Checkpoint, Head, Origin, VerifierKey};
-use conclave_crypto::ed25519::SigningKey;
+use conclave_crypto::SigningKey;
 use conclave_store::public;
 
 use crate::hosted::HostedDomain;

@@ -7,6 +7,7 @@
 //! The leader also makes a backup when the key journal has none to extend: after the journal was
 //! turned on, and after new operator shares. If the journal has a gap, a *healing* backup closes it,
 //! which rereads no older audit file, and neither deletes nor puts off a scheduled backup.
+//! The audit archive asks for the same kind of backup before it trims newer entries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +17,7 @@ use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{
     BackupError, BackupSource, Catalog, CreatedBackup, Manifest, Pruned, Repository, Segment,
-    SharedSegments, VerifiedSegments,
+    SharedSegments,
 };
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::create_backup_response::Chunk;
@@ -145,12 +146,19 @@ impl BackupJob<'_> {
         let is_recent = newest.is_some_and(|newest| {
             newest.age(now_ms, Instant::now()) < wait
                 && Some(newest.operator_generation) == generation
-                && !hosted.journal.precedes_damage(newest.log_index)
+                && !self.is_outdated(newest.log_index)
         });
         // A partial node has its own finding, and makes its backup once the history is complete.
         let is_complete = hosted.replica.history().missing.is_empty();
         let can_run = hosted.is_open() && hosted.replica.has_quorum() && is_complete;
         can_run && !hosted.is_restoring_keys() && (!is_recent || self.owes_retention)
+    }
+
+    /// Whether the key journal or the audit archive needs a newer backup than the one at `log_index`.
+    fn is_outdated(&self, log_index: u64) -> bool {
+        let hosted = &self.host.hosted;
+        hosted.journal.precedes_damage(log_index)
+            || log_index < hosted.backup_wanted_from.load(Ordering::Relaxed)
     }
 
     /// Makes a backup, unless another node was faster. Sets `newest` even if the retention fails.
@@ -168,15 +176,17 @@ impl BackupJob<'_> {
         let newest = self.find_newest(&catalog, |_| true);
         self.heals = false;
         if let Some((scheduled, newest)) = scheduled.zip(newest) {
-            self.heals = hosted.journal.precedes_damage(newest.log_index);
+            self.heals = self.is_outdated(newest.log_index);
             if !self.heals && self.accept(&repository, newest).await? {
                 self.newest = Some(KnownBackup { log_index: newest.log_index, ..scheduled });
                 hosted.journal.set_wants_backup(false);
                 return Ok(());
             }
         }
-        let shared = if self.heals { SharedSegments::Trust } else { SharedSegments::Reread };
-        let created = repository.create_with(&*self, hosted.known_id(), shared).await?;
+        let shared = if self.heals { SharedSegments::Trust } else { SharedSegments::Scrub };
+        let position = hosted.replica.begin_audit_read(0);
+        let created = repository.create(&*self, hosted.known_id(), shared).await?;
+        drop(position);
         for defect in &created.repaired {
             warn!(%location, %defect, "repaired a damaged file of earlier backups; check the storage");
         }
@@ -187,7 +197,7 @@ impl BackupJob<'_> {
         });
         hosted.journal.set_wants_backup(false);
         if self.heals {
-            info!(%location, id = created.manifest.id, "healed the repository with a new backup");
+            info!(%location, id = created.manifest.id, "wrote an extra backup for the key journal or the audit archive");
             return Ok(());
         }
         let retention = self.apply_retention(&repository, &created).await;
@@ -202,7 +212,7 @@ impl BackupJob<'_> {
         let replica = &self.host.hosted.replica;
         let journal = JournalTerms::read(&replica.view())?;
         if journal.as_ref().is_some_and(|terms| !terms.accepts(found))
-            || repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_err()
+            || repository.verify_own_files(found, &repository.list_segments().await).await.is_err()
         {
             return Ok(false);
         }

@@ -11,7 +11,8 @@ use conclave_backup::{FORMAT, encode_manifest};
 use conclave_proto::store::SnapshotHeader;
 use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_proto::v1::{BackupManifest, BackupSegment};
-use conclave_replica::CHAIN_ENTRIES_PER_READ_MAX;
+use conclave_replica::{CHAIN_ENTRIES_PER_READ_MAX, SnapshotFile};
+use conclave_store::AuditStart;
 use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -85,11 +86,11 @@ async fn send_backup(
     // The snapshot must not be older than these records, so read the records first.
     let operator = hosted.operator_key()?.ok_or_else(replaced)?;
     let journal = JournalTerms::read(&hosted.replica.view())?.map(|terms| terms.base);
-    let log_index = hosted.replica.view().state().applied().0;
-    let (header, mut manifest) = send_snapshot(hosted, log_index, send).await?;
+    let (snapshot, start) = open_snapshot(hosted).await?;
+    let (header, mut manifest) = send_snapshot(hosted, snapshot, send).await?;
     let head = Head::from_parts(header.audit_size, &header.audit_hash, &header.audit_frontier)
         .map_err(|error| internal(error.to_string()))?;
-    list_segments(hosted, head.size, &mut manifest).await?;
+    list_segments(hosted, &start, &head, &mut manifest).await?;
 
     let signer = AuditSigner::current(hosted)?;
     manifest.audit_verifier_key = signer.key.to_string();
@@ -115,14 +116,27 @@ async fn send_backup(
     Ok(())
 }
 
+/// A snapshot of the applied records, and the start of the audit log in it.
+async fn open_snapshot(hosted: &HostedDomain) -> Result<(SnapshotFile, AuditStart), RequestError> {
+    let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
+    loop {
+        let start = hosted.audit_start()?;
+        let log_index = hosted.replica.view().state().applied().0;
+        let snapshot = hosted.replica.snapshot_from(log_index, deadline).await.map_err(lags)?;
+        // The start only moves forward.
+        if hosted.audit_start()? == start {
+            return Ok((snapshot, start));
+        }
+    }
+}
+
 /// Returns the header of the snapshot, and a manifest without the audit log.
 async fn send_snapshot(
     hosted: &HostedDomain,
-    log_index: u64,
+    snapshot: SnapshotFile,
     send: &ChunkSender,
 ) -> Result<(SnapshotHeader, BackupManifest), RequestError> {
-    let snapshot = hosted.replica.snapshot_from(log_index, Instant::now() + SNAPSHOT_TIMEOUT);
-    let (snapshot, send) = (snapshot.await.map_err(lags)?, send.clone());
+    let send = send.clone();
     let read = move || {
         let (mut bytes, mut sha256) = (0, Context::new(&SHA256));
         let header = snapshot.read(|chunk| {
@@ -152,14 +166,14 @@ async fn send_snapshot(
     Ok((header, manifest))
 }
 
-/// Adds the segments that are not archived, up to the entry before `size`.
+/// Adds the segments from `start` up to `head`.
 async fn list_segments(
     hosted: &Arc<HostedDomain>,
-    size: u64,
+    start: &AuditStart,
+    head: &Head,
     manifest: &mut BackupManifest,
 ) -> Result<(), RequestError> {
-    // After an archiving since the snapshot, the backup fails its verification.
-    let start = hosted.audit_start()?;
+    let size = head.size;
     (manifest.audit_first, manifest.audit_first_hash) = (start.head.size, start.head.hash.to_vec());
     let segments = hosted.replica.audit_segments();
     hosted.require_complete_history()?;
@@ -167,7 +181,11 @@ async fn list_segments(
     for (number, entries) in segments {
         let end = entries.end.min(size);
         if number >= start.segment && entries.start < end {
-            let hash = audit_hash_at(hosted, end).await?;
+            let hash = match hosted.replica.audit_head_before(number + 1) {
+                _ if end == size => head.hash.to_vec(),
+                Some(boundary) => boundary.hash.to_vec(),
+                None => audit_hash_at(hosted, end).await?,
+            };
             let before = hosted.replica.audit_head_before(number);
             let before = before.filter(|_| number.is_multiple_of(stride) || end == size);
             let frontier_before =

@@ -4,11 +4,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use conclave_audit::archive::ARCHIVE_TARGET;
 use conclave_audit::event::{EVENT_BYTES_LIMITS, Shape};
 use conclave_replica::FETCH_BYTES_PER_SECOND;
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::config::audit_archive::{self, ArchiveSettings};
 use crate::config::error::{ConfigError, check_range};
 
 /// Each target has a task on the leader and a replicated cursor.
@@ -25,6 +27,8 @@ const REPLY_MS_MAX_DEFAULT: u64 = 1_500;
 pub(super) struct RawAudit {
     retention_days_min: Option<u64>,
     fetch_kib_per_second: Option<u64>,
+    archive_to: Option<String>,
+    local_gib: Option<f64>,
     #[serde(default)]
     files: Vec<RawFiles>,
     #[serde(default)]
@@ -62,12 +66,14 @@ struct RawSyslog {
 /// The `[audit]` section.
 #[derive(Clone, Debug)]
 pub struct Audit {
-    /// Archiving removes no younger entry.
+    /// `conclave audit archive` removes no younger entry.
     pub retention_days_min: u64,
     /// The limit for a new node's fetch of the older history.
     pub fetch_bytes_per_second: u64,
     /// The receivers of the log, with distinct names.
     pub targets: Vec<ShippingTarget>,
+    /// `None`: entries leave the nodes only by a command.
+    pub archive: Option<ArchiveSettings>,
     /// The keys whose values can hardly mean what they say, each with the cause and the next step.
     pub warnings: Vec<(&'static str, String)>,
 }
@@ -125,8 +131,9 @@ pub struct SyslogSettings {
 }
 
 impl Audit {
-    pub(crate) fn target_names(&self) -> impl Iterator<Item = &String> {
-        self.targets.iter().map(|target| &target.name)
+    pub(crate) fn target_names(&self) -> impl Iterator<Item = &str> {
+        let archive = self.archive.as_ref().map(|_| ARCHIVE_TARGET);
+        self.targets.iter().map(|target| target.name.as_str()).chain(archive)
     }
 
     /// `outside_data_dir` resolves a path, and refuses a path in the data directory.
@@ -185,7 +192,14 @@ impl Audit {
         let (key, default) = ("audit.fetch_kib_per_second", FETCH_BYTES_PER_SECOND >> 10);
         let fetch_bytes_per_second =
             check_range(key, raw.fetch_kib_per_second, default, 16, 1 << 24)? << 10;
-        Ok(Self { retention_days_min, fetch_bytes_per_second, targets, warnings })
+        let archive = ArchiveSettings::check(raw.archive_to, raw.local_gib, |path| {
+            outside_data_dir(audit_archive::KEY, path)
+        })?;
+        let blocks = |it: &ShippingTarget| matches!(&it.destination, Destination::Syslog(syslog) if !syslog.permits_archiving);
+        if let Some(archive) = archive.as_ref().filter(|_| targets.iter().any(blocks)) {
+            return Err(archive.refusal("needs permits_archiving = true in each syslog target, or no entry could ever leave the nodes"));
+        }
+        Ok(Self { retention_days_min, fetch_bytes_per_second, targets, archive, warnings })
     }
 }
 

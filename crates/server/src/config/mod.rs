@@ -5,6 +5,7 @@
 //! [`Config::warnings`]. The comments in `docs/conclave.toml` are the reference.
 
 pub(crate) mod audit;
+pub(crate) mod audit_archive;
 mod backup;
 mod balancer;
 pub(crate) mod drill;
@@ -261,6 +262,9 @@ impl Config {
             drill: DrillSettings::check(&raw.drill)?,
             warnings,
         };
+        if let Some(archive) = &config.audit.archive {
+            archive.check_against(config.backup.as_ref())?;
+        }
         config.warn_across_sections(base_dir);
         Ok(config)
     }
@@ -280,6 +284,9 @@ impl Config {
         all.extend(self.start_code_file.parent().map(|dir| ("start_code_file", dir)));
         if let Some(BackupSchedule { to: Location::Folder(dir), .. }) = &self.backup {
             all.push(("backup.to", dir));
+        }
+        if let Some(Location::Folder(dir)) = self.audit.archive.as_ref().map(|it| &it.to) {
+            all.push((audit_archive::KEY, dir));
         }
         for target in &self.audit.targets {
             if let Destination::Files(files) = &target.destination {

@@ -21,6 +21,13 @@ pub(super) fn is_inside(path: &Path, data_dir: &Path) -> bool {
     resolve_links(path, bounded).starts_with(resolve_links(data_dir, Path::canonicalize))
 }
 
+/// Whether one of two directories contains the other. Both may hang.
+pub(super) fn overlap(one: &Path, other: &Path) -> bool {
+    let bounded = |path: &Path| look_up_within(DEADLINE, path, Path::canonicalize);
+    let [one, other] = [one, other].map(|path| resolve_links(path, bounded));
+    one.starts_with(&other) || other.starts_with(&one)
+}
+
 /// Converts `path` to an absolute path without links and without `..`.
 fn resolve_links(path: &Path, look_up: impl Fn(&Path) -> io::Result<PathBuf>) -> PathBuf {
     let mut resolved = PathBuf::new();

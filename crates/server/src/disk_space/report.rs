@@ -1,5 +1,6 @@
 //! The findings about disk space, and the loop that keeps them and the forecast current.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_replica::ReserveState;
@@ -47,12 +48,17 @@ impl HostedDomain {
         findings.set(FindingKind::DiskFull, "", replica.is_log_out_of_space().then_some(""));
         let restriction = self.restriction().filter(|_| replica.has_quorum());
         findings.set(FindingKind::ServiceRestricted, "", restriction);
-        let days = replica.disk_days_left().filter(|days| *days < DAYS_LEFT_MIN && !is_released);
+        let days = self.disk_days_left().filter(|days| *days < DAYS_LEFT_MIN && !is_released);
         let forecast = days.map(|days| match days {
             0 => "the audit log fills it within a day".to_owned(),
             days => format!("the audit log fills it within {} days", days + 1),
         });
         findings.set(FindingKind::DiskFilling, "", forecast);
+    }
+
+    /// The whole days until the audit log fills the disk. `None` also while the archive bounds the log.
+    pub(crate) fn disk_days_left(&self) -> Option<u32> {
+        self.replica.disk_days_left().filter(|_| !self.is_log_bounded.load(Ordering::Relaxed))
     }
 
     /// The reason, while the service is restricted.

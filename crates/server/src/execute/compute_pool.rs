@@ -41,6 +41,20 @@ static KEY_USE: LazyLock<ComputePool> = LazyLock::new(|| {
     ComputePool::new("key-user", processors, queues, 0)
 });
 
+/// One thread writes the audit archive, and one rereads it. Requests come first, but the archive
+/// must keep moving on a busy machine, or the disks fill.
+static ARCHIVING: LazyLock<ComputePool> = LazyLock::new(|| {
+    ComputePool::new("archiver", 2, PrincipalQueues::new("files of the audit archive", 2, 16), 5)
+});
+
+/// Compresses or verifies a file of the audit archive.
+pub(crate) async fn archive_in_pool<T: Send + 'static>(
+    holder: QuotaHolder<'_>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, RequestError> {
+    ARCHIVING.run(holder, work).await
+}
+
 /// Runs the slow preparation of a request, such as generating a key pair.
 pub(crate) async fn prepare_in_pool(
     holder: QuotaHolder<'_>,
@@ -61,7 +75,7 @@ pub(crate) async fn compute_in_pool(
     KEY_USE.run(holder, move || computation.run()).await
 }
 
-/// The number of running and waiting computations in both pools.
+/// The number of running and waiting computations for requests.
 pub(crate) fn computations_len() -> usize {
     KEY_GENERATION.queues.total_len() + KEY_USE.queues.total_len()
 }

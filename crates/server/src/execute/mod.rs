@@ -5,7 +5,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod commit;
-mod compute_pool;
+pub(crate) mod compute_pool;
 pub(crate) mod decide;
 pub(crate) mod follow_up;
 pub(crate) mod outcome;

@@ -71,6 +71,10 @@ pub(crate) struct HostedDomain {
     pub(crate) journal: JournalProgress,
     pub(crate) accounts: AccountTable,
     pub(crate) shipping_failures: ShippingFailures,
+    /// The audit archive waits for a backup from this log index on, or 0.
+    pub(crate) backup_wanted_from: AtomicU64,
+    /// Whether the audit archive keeps the log within a window for which the disk has room.
+    pub(crate) is_log_bounded: AtomicBool,
     /// The search index of the audit log. Holds only ciphertext and times.
     pub(crate) audit_index: Index,
     /// The audit entries that searches have read.
@@ -126,6 +130,8 @@ impl HostedDomain {
             journal: JournalProgress::default(),
             accounts: AccountTable::default(),
             shipping_failures: ShippingFailures::default(),
+            backup_wanted_from: AtomicU64::new(0),
+            is_log_bounded: AtomicBool::new(false),
             audit_index: Index::default(),
             scanned_entries: AtomicU64::new(0),
             shares_changed: Arc::default(),

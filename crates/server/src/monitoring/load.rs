@@ -53,6 +53,6 @@ pub(super) fn register_load(registry: &mut Registry, hosted: &HostedDomain) {
     optional_gauge(registry, "disk_size_bytes", "Size of the data directory's file system", size);
     let held = Some(replica.reserve().held_bytes);
     optional_gauge(registry, "disk_reserve_bytes", "Space set aside for a full disk", held);
-    let left = replica.disk_days_left().map(|days| u64::from(days) * (DAY_MS / 1000));
+    let left = hosted.disk_days_left().map(|days| u64::from(days) * (DAY_MS / 1000));
     optional_gauge(registry, "disk_time_left_seconds", "Until the audit log fills the disk", left);
 }

@@ -29,6 +29,7 @@ use self::scheduler::run_due_actions;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
 use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
+use crate::audit::archiver::start_archiver;
 use crate::audit::index::upkeep::keep_audit_index;
 use crate::audit::shipping::start_shipping;
 use crate::audit_history::HISTORY_REPORT_INTERVAL;
@@ -93,4 +94,5 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     );
     start_renewal(node, hosted, tasks);
     start_shipping(node, hosted, tasks);
+    start_archiver(node, hosted, tasks);
 }

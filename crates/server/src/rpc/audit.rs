@@ -17,6 +17,7 @@ use conclave_api::grpc::metadata::{client_of, connection_of, put_revision};
 use conclave_api::grpc::{SessionCall, client_caller};
 use conclave_kms::audit_filter::Filter;
 use conclave_kms::{AdminAction, ReadAudit, Request as KmsRequest};
+use conclave_proto::audit::{ArchiveLink, ArchiveState};
 use conclave_proto::record::PublicKeys;
 use conclave_proto::v1::audit_server::Audit;
 use conclave_proto::v1::{
@@ -190,6 +191,14 @@ impl Audit for AuditApi {
         };
         for cursor in &mut shipped {
             cursor.settings = Some(target_settings(config, &cursor.target));
+            // Every client may ask, and the links would show the load and the actions of each hour.
+            cursor.archive = cursor.archive.take().map(|mut state| {
+                let newest = state
+                    .links
+                    .pop()
+                    .map(|link| ArchiveLink { actions: vec![u8::MAX; link.actions.len()], ..link });
+                ArchiveState { links: Vec::from_iter(newest), ..ArchiveState::default() }
+            });
         }
         Ok(Response::new(AuditHeadResponse {
             node: self.0.name.clone(),

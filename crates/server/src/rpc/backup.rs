@@ -1,7 +1,7 @@
 //! The `Backup` service. Every call is authorized and audited before any data leaves the node.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
@@ -15,6 +15,7 @@ use conclave_proto::v1::{
     CreateBackupRequest, CreateBackupResponse, ImportKeysRequest, ImportKeysResponse,
     ReadSegmentRequest, ReadSegmentResponse, RecordBackupRequest, RecordBackupResponse,
 };
+use conclave_replica::ReadPosition;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
@@ -41,6 +42,28 @@ struct BackupRead {
     /// The position of the audit entry. The node has applied the log up to here.
     log_index: u64,
     turn: Turn,
+}
+
+/// Keeps archived segments during a call of a backup, and until its next call is due.
+struct LingeringPosition(Option<ReadPosition>);
+
+impl LingeringPosition {
+    const NEXT_CALL_WITHIN: Duration = Duration::from_secs(20);
+
+    fn new(hosted: &HostedDomain, first: u64) -> Self {
+        Self(Some(hosted.replica.begin_audit_read(first)))
+    }
+}
+
+impl Drop for LingeringPosition {
+    fn drop(&mut self) {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let position = self.0.take();
+        runtime.spawn(async move {
+            tokio::time::sleep(Self::NEXT_CALL_WITHIN).await;
+            drop(position);
+        });
+    }
 }
 
 impl BackupApi {
@@ -77,8 +100,9 @@ impl Backup for BackupApi {
     ) -> Result<Response<Self::CreateStream>, Status> {
         let BackupRead { hosted, log_index, turn } =
             self.authorize_read(caller(&request)?, &[Step::Begin.to_parameter()]).await?;
+        let position = LingeringPosition::new(&hosted, 0);
         let responses = stream_backup(hosted, log_index, false).map(move |chunk| {
-            let _held = &turn;
+            let _held = (&turn, &position);
             Ok(CreateBackupResponse { chunk: Some(chunk?) })
         });
         Ok(Response::new(responses.boxed()))
@@ -92,10 +116,11 @@ impl Backup for BackupApi {
         let parameters = [Step::Read.to_parameter(), ("segment", number.to_string())];
         let BackupRead { hosted, turn, .. } =
             self.authorize_read(caller(&request)?, &parameters).await?;
+        let position = LingeringPosition::new(&hosted, end.saturating_sub(1));
         let file = segment_file(&hosted, number, end).await?;
         let chunks: Vec<_> = file.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();
         let responses = futures::stream::iter(chunks).map(move |chunk| {
-            let _held = &turn;
+            let _held = (&turn, &position);
             Ok(ReadSegmentResponse { chunk })
         });
         Ok(Response::new(responses.boxed()))

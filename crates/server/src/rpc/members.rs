@@ -21,12 +21,12 @@ use conclave_api::grpc::metadata::connection_of;
 use conclave_crypto::SystemEntropy;
 use conclave_proto::peer::members_server::Members;
 use conclave_proto::peer::{
-    AdmitRequest, AdmitResponse, DescribeRequest, DescribeResponse, DrainRequest, DrainResponse,
-    FetchIssuerKeysRequest, FetchIssuerKeysResponse, GetNodeInfoRequest, GetNodeInfoResponse,
-    InitializeRequest, InitializeResponse, JoinRequest, JoinResponse, NodeDescription,
-    NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest, ReleaseShareResponse,
-    ShareChallengeRequest, ShareChallengeResponse, StoreShareRequest, StoreShareResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse,
+    AdmitRequest, AdmitResponse, CheckArchiveRequest, CheckArchiveResponse, DescribeRequest,
+    DescribeResponse, DrainRequest, DrainResponse, FetchIssuerKeysRequest, FetchIssuerKeysResponse,
+    GetNodeInfoRequest, GetNodeInfoResponse, InitializeRequest, InitializeResponse, JoinRequest,
+    JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest,
+    ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse, StoreShareRequest,
+    StoreShareResponse, TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use conclave_replica::{DomainIdentity, PeerCaller};
 use conclave_seal::delivery::decrypt_store_request;
@@ -35,6 +35,7 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use crate::admin::drain_command::apply_drain_request;
+use crate::audit::archiver::check_for_leader;
 use crate::hosted::HostedDomain;
 use crate::issuers::logins::fetch_for_follower;
 use crate::membership::add::add_node_with_token;
@@ -266,6 +267,14 @@ impl Members for MembersApi {
         let (node, hosted, _) = self.check_target_and_caller(&request)?;
         apply_drain_request(&node, &hosted, request.into_inner()).await?;
         Ok(Response::new(DrainResponse {}))
+    }
+
+    async fn check_archive(
+        &self,
+        request: Request<CheckArchiveRequest>,
+    ) -> Result<Response<CheckArchiveResponse>, Status> {
+        let (node, hosted, _) = self.check_target_and_caller(&request)?;
+        Ok(Response::new(check_for_leader(&node, &hosted, request.get_ref()).await?))
     }
 
     async fn fetch_issuer_keys(

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use conclave_audit::archive::MemoryArchive;
+use conclave_audit::residency::DomainHistory;
 use conclave_audit::residency::GapKind;
+use conclave_proto::audit::Entry;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
@@ -165,5 +168,36 @@ fn a_report_names_every_machine_that_could_decrypt_the_key() {
         }
         Ok(())
     });
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+/// Any machine, even a removed one, may write the uses that a summary leaves out.
+#[test]
+fn summaries_give_the_same_report_as_all_entries() {
+    let seeded = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+    let config = Config { cases: 150, failure_persistence: None, ..Config::default() };
+    let steps = prop::collection::vec((0..40_u8, 0..60_usize, 0..60_usize), 0..60);
+    let result =
+        TestRunner::new_with_rng(config, seeded).run(&(steps, 10..90_usize), |(steps, length)| {
+            let mut model = Model::new();
+            for step in steps {
+                match step.0 < 14 {
+                    true => model.step(step),
+                    false => model.write(step.1 % model.machines.len(), "Encrypt"),
+                }
+            }
+            let lines = model.log.iter().zip(0..);
+            let entries: Vec<_> = lines
+                .map(|(line, index)| Entry { time_ms: 1000 * index, ..super::script::entry(line) })
+                .collect();
+            let mut archive = MemoryArchive::default();
+            let mut summarized = DomainHistory::default();
+            entries
+                .chunks(length)
+                .for_each(|file| summarized.push_summary(&archive.append(file, |_| {})));
+            let script = model.log.join("\n");
+            prop_assert_eq!(summarized.report(), fold(&script).report(), "{}", script);
+            Ok(())
+        });
     result.unwrap_or_else(|failure| panic!("{failure}"));
 }

@@ -85,7 +85,7 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
         let heading = current.account.heading();
         return app.show(&json, |out| writeln!(out, "{heading}{text}no changes"));
     }
-    let report = app.wait("replaying", try_replay(&client, current, &plan)).await?;
+    let report = app.wait("replaying", try_replay(app, &client, current, &plan)).await?;
     let refusal = refusal(&plan, report.as_ref(), args);
     let will_apply = !args.plan && refusal.is_none();
     app.show_for_review(&to_text(&plan, &violations, report.as_ref()), will_apply && !args.yes)?;
@@ -179,6 +179,7 @@ fn prepare_approvals(
 
 /// Replays the recent requests, if the caller may read the audit log and the whole configuration.
 async fn try_replay(
+    app: &App,
     client: &Client,
     current: Model,
     plan: &Plan,
@@ -188,7 +189,8 @@ async fn try_replay(
         return Ok(None);
     }
     let since_ms = now_ms().saturating_sub(REPLAY_DAYS * DAY_MS);
-    except(ACCESS_DENIED, replay(client, current, plan.model.clone(), since_ms).await)
+    let source = app.audit_source(client).await?;
+    except(ACCESS_DENIED, replay(&source, current, plan.model.clone(), since_ms).await)
 }
 
 fn refusal(plan: &Plan, report: Option<&ReplayReport>, args: &ApplyArgs) -> Option<String> {

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use conclave_analysis::access::{decision_json, decision_text};
 use conclave_analysis::account::CallerAccount;
 use conclave_audit::accounts::caller_account;
-use conclave_client::Client;
+use conclave_inspect::audit::AuditSource;
 use conclave_proto::{audit::Entry, v1::ListAuditRequest};
 use serde_json::{Value, json};
 
@@ -53,8 +53,8 @@ pub(crate) async fn run(app: &App, command: PolicyCommand) -> Result<(), CliErro
 
 /// Shows every entry with the request id, because clients choose the ids.
 async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
-    let client = app.client_without_request_id()?;
-    let entries = app.wait("reading the log", find_entries(&client, request_id)).await?;
+    let source = app.audit_source(&app.client_without_request_id()?).await?;
+    let entries = app.wait("reading the log", find_entries(&source, request_id)).await?;
     let reader = match entries.is_empty() || entries.iter().any(|it| caller_account(it).is_some()) {
         true => status::caller_account(app).await.unwrap_or_default(),
         false => CallerAccount::Only,
@@ -77,9 +77,16 @@ async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
     })
 }
 
-async fn find_entries(client: &Client, request_id: &str) -> Result<Vec<Entry>, CliError> {
+async fn find_entries(source: &AuditSource, request_id: &str) -> Result<Vec<Entry>, CliError> {
+    // Only the entries themselves have request ids, so the archive would be read in full.
+    if source.archive.is_some() {
+        let kept = Box::pin(find_entries(&(&source.client).into(), request_id)).await?;
+        if !kept.is_empty() {
+            return Ok(kept);
+        }
+    }
     let request = ListAuditRequest { request_id: request_id.to_owned(), ..Default::default() };
-    let mut stream = Search::start(client, request).await?;
+    let mut stream = Search::start(source, request).await?;
     let mut entries = Vec::new();
     while let Some(item) = stream.next().await? {
         entries.extend(item.entry);

@@ -4,8 +4,8 @@ use std::{path::PathBuf, time::SystemTime};
 
 use clap::Args;
 use conclave_analysis::access::{Kinds, Model, Plan, ReplayReport};
-use conclave_client::Client;
 use conclave_inspect::access::{self, load};
+use conclave_inspect::audit::AuditSource;
 
 use super::manifest::read_manifest;
 use crate::{
@@ -30,23 +30,24 @@ pub(crate) struct ReplayArgs {
 pub(super) async fn run(app: &App, args: &ReplayArgs) -> Result<(), CliError> {
     let manifest = read_manifest(&args.dir)?;
     let client = app.client_without_request_id()?;
+    let source = app.audit_source(&client).await?;
     let current = app.wait("reading the cluster", load(&client, Kinds::ALL, &manifest)).await?;
     let planned = Plan::new(&current, &manifest, args.prune)?.model;
     let since_ms = args.since.ms(SystemTime::now());
-    let report = app.wait("replaying", replay(&client, current, planned, since_ms)).await?;
+    let report = app.wait("replaying", replay(&source, current, planned, since_ms)).await?;
     app.show(&report.to_json(), |out| write!(out, "{}", report.to_text()))?;
     report.breakage().map_or(Ok(()), |breakage| Err(CliError::NotDone(breakage)))
 }
 
 /// Replays, and shows the progress.
 pub(super) async fn replay(
-    client: &Client,
+    source: &AuditSource,
     current: Model,
     planned: Model,
     since_ms: u64,
 ) -> Result<ReplayReport, CliError> {
     let mut progress = Progress::start();
-    let replaying = access::replay(client, current, planned, since_ms, |state| {
+    let replaying = access::replay(source, current, planned, since_ms, |state| {
         progress.update(|| state.to_string())
     });
     Ok(replaying.await?)

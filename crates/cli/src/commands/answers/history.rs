@@ -3,9 +3,10 @@
 use clap::Args;
 use conclave_analysis::access::{PolicyHistory, PolicyVersion};
 use conclave_analysis::text::canonical;
-use conclave_client::Client;
 use conclave_inspect::access::all_roles;
-use conclave_inspect::audit::{policy_history, read_coverage, read_key_scope, role_history};
+use conclave_inspect::audit::{
+    AuditSource, policy_history, read_coverage, read_key_scope, role_history,
+};
 use serde_json::json;
 
 use super::print::CsvArg;
@@ -35,14 +36,14 @@ pub(crate) struct HistoryArgs {
 pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
     args.format.check(app)?;
     let at_ms = args.at.map(|at| at.checked_ms("--at")).transpose()?;
-    let client = app.client_without_request_id()?;
-    let (history, alias_note) = app.wait("reading the log", read(&client, args)).await?;
-    let coverage = app.wait("reading the log", read_coverage(&client)).await?;
+    let source = app.audit_source(&app.client_without_request_id()?).await?;
+    let (history, alias_note) = app.wait("reading the log", read(&source, args)).await?;
+    let coverage = app.wait("reading the log", read_coverage(&source, 0)).await?;
     let mut notes = coverage.notes(at_ms.unwrap_or(0));
     let versions = match at_ms {
         Some(ms) if ms < coverage.start_ms() && !notes.is_empty() => {
             return Err(CliError::NotDone(format!(
-                "the log in the cluster begins at {}, so the policy at {} is unknown; read the exports, for example with `conclave report --history`",
+                "the log in the cluster begins at {}, so the policy at {} is unknown; give --audit-archive, or read the exports, for example with `conclave report --history`",
                 utc(coverage.start_ms()),
                 utc(ms.max(1))
             )));
@@ -52,6 +53,7 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
     };
     let json = json!({ "at_ms": at_ms, "versions": versions, "complete": notes.is_empty() });
     notes.splice(..0, alias_note);
+    notes.extend(source.note());
     if versions.is_empty() {
         notes.push("The log shows no policy. Check the name, and that the key or the role existed at that time.".to_owned());
     }
@@ -67,22 +69,25 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
 
 /// The history, and a note if an alias has named several keys.
 async fn read(
-    client: &Client,
+    source: &AuditSource,
     args: &HistoryArgs,
 ) -> Result<(PolicyHistory, Option<String>), CliError> {
     let Some(name) = &args.role else {
         let missing = || CliError::Usage("give a key, or a role with --role".to_owned());
-        let scope = read_key_scope(client, &args.key.clone().name().ok_or_else(missing)?).await?;
-        return Ok((policy_history(client, &scope).await?, scope.note));
+        let scope = read_key_scope(source, &args.key.clone().name().ok_or_else(missing)?).await?;
+        return Ok((policy_history(source, &scope).await?, scope.note));
     };
-    let role =
-        all_roles(client).await?.into_iter().find(|role| role.name == *name).unwrap_or_default();
+    let role = all_roles(&source.client)
+        .await?
+        .into_iter()
+        .find(|role| role.name == *name)
+        .unwrap_or_default();
     if role.built_in {
         return Err(CliError::NotDone(format!(
             "the role {name} is built in, and changes only with upgrades; see `conclave role show {name}`"
         )));
     }
-    let history = role_history(client, name, &role.policies).await?;
+    let history = role_history(source, name, &role.policies).await?;
     // A deleted role is known only from the log.
     if role.name.is_empty() && history.versions(|_| true).is_empty() {
         return Err(CliError::NotDone(format!(

@@ -9,9 +9,8 @@ use conclave_analysis::unused::{TooYoung, UnusedItem, find_unused};
 use conclave_analysis::usage::{
     Coverage, Usage, UsageFilter, UsageRow, baseline_start_ms, unusual_use, unusual_use_metrics,
 };
-use conclave_client::Client;
 use conclave_input::time::DAY_MS;
-use conclave_inspect::audit::{read_key_scope, read_usage};
+use conclave_inspect::audit::{AuditSource, read_key_scope, read_usage};
 use conclave_proto::v1::ListAuditRequest;
 use serde_json::json;
 
@@ -78,6 +77,7 @@ pub(crate) async fn usage(app: &App, args: UsageArgs) -> Result<(), CliError> {
         )));
     }
     let client = app.client_without_request_id()?;
+    let source = app.audit_source(&client).await?;
     let principal = args.principal.clone().unwrap_or_default();
     let mut request = ListAuditRequest {
         principal,
@@ -87,15 +87,16 @@ pub(crate) async fn usage(app: &App, args: UsageArgs) -> Result<(), CliError> {
     };
     let mut scope = KeyScope::default();
     if let Some(key) = args.key.name() {
-        scope = app.wait("looking up the key", read_key_scope(&client, &key)).await?;
+        scope = app.wait("looking up the key", read_key_scope(&source, &key)).await?;
         scope.limit(&mut request);
     }
-    let (usage, coverage) = read(&client, request).await?;
+    let (usage, coverage) = read(&source, request).await?;
     let mut rows = usage.rows(&UsageFilter::default());
     // Drops the other key of a ReEncrypt. The request of an unknown principal names only an alias.
     rows.retain(|row| scope.keys.is_empty() || row.key.is_empty() || scope.includes(&row.key));
     let mut notes =
         [Vec::from_iter(scope.note), usage.notes(&rows), coverage.notes(since_ms)].concat();
+    notes.extend(source.note());
     if rows.is_empty() && args.principal.is_some() {
         notes.push("No entry matches; check the name with `conclave principal list`.".to_owned());
     }
@@ -108,16 +109,21 @@ pub(crate) async fn unused(app: &App, args: &UnusedArgs) -> Result<(), CliError>
     args.format.check(app)?;
     let since_ms = args.since.checked_ms("--since")?;
     let client = app.client_without_request_id()?;
+    let source = app.audit_source(&client).await?;
     let mut model = read_model(app, &client).await?;
     let (inventory, _) = read_keys(app, &client, Some(&mut model)).await?;
     let (usage, coverage) =
-        read(&client, ListAuditRequest { since_ms, ..Default::default() }).await?;
+        read(&source, ListAuditRequest { since_ms, ..Default::default() }).await?;
     let items = find_unused(&model, &inventory, &usage, since_ms);
     let gaps = [coverage.notes(since_ms), inventory.notes()].concat();
     let young = TooYoung::count(&model, &inventory, since_ms);
     let json = json!({ "since_ms": since_ms, "unused": items, "too_young": young, "complete": gaps.is_empty() });
     let json = Scope::of_records(app).await?.state(app, json);
-    args.format.show(app, json, &UnusedItem::to_table(&items, young).with_notes(&gaps))
+    args.format.show(
+        app,
+        json,
+        &UnusedItem::to_table(&items, young).with_notes(&gaps).with_notes(source.note().as_slice()),
+    )
 }
 
 pub(crate) async fn unusual(app: &App, args: &UnusualArgs) -> Result<(), CliError> {
@@ -125,8 +131,9 @@ pub(crate) async fn unusual(app: &App, args: &UnusualArgs) -> Result<(), CliErro
     let since_ms = args.since.checked_ms("--since")?;
     let (began_ms, start_ms) = (now_ms(), baseline_start_ms(since_ms));
     let client = app.client_without_request_id()?;
+    let source = app.audit_source(&client).await?;
     let (usage, coverage) =
-        read(&client, ListAuditRequest { since_ms: start_ms, ..Default::default() }).await?;
+        read(&source, ListAuditRequest { since_ms: start_ms, ..Default::default() }).await?;
     let unusual = unusual_use(&usage, since_ms, began_ms);
     if let Some(path) = &args.metrics_file {
         let domain = current_status(app, &client).await?.domain;
@@ -139,10 +146,20 @@ pub(crate) async fn unusual(app: &App, args: &UnusualArgs) -> Result<(), CliErro
     let mut json = json!(unusual);
     json["complete"] = json!(coverage.is_complete(start_ms) && unusual.days_not_judged == 0);
     let json = Scope::of_log(app).await?.state(app, json);
-    args.format.show(app, json, &unusual.to_table().with_notes(&coverage.notes(start_ms)))
+    args.format.show(
+        app,
+        json,
+        &unusual
+            .to_table()
+            .with_notes(&coverage.notes(start_ms))
+            .with_notes(source.note().as_slice()),
+    )
 }
 
-async fn read(client: &Client, request: ListAuditRequest) -> Result<(Usage, Coverage), CliError> {
+async fn read(
+    source: &AuditSource,
+    request: ListAuditRequest,
+) -> Result<(Usage, Coverage), CliError> {
     let mut progress = Progress::start();
-    Ok(read_usage(client, request, |state| progress.update(|| state.to_string())).await?)
+    Ok(read_usage(source, request, |state| progress.update(|| state.to_string())).await?)
 }

@@ -14,13 +14,14 @@ use crate::{app::App, error::CliError, output::printable};
 #[derive(Debug, Args)]
 pub(crate) struct ArchiveArgs {
     /// The exports with the entries to remove, oldest first. These files become the only copy.
-    #[arg(long = "in", value_name = "FILE", required = true, num_args = 1..)]
+    #[arg(long = "in", value_name = "FILE", required_unless_present = "forget_target", num_args = 1..)]
     input: Vec<PathBuf>,
-    /// Stop waiting for a shipping target that no node's configuration has any more.
+    /// Stop waiting for a shipping target that no node's configuration has any more. With
+    /// audit.archive_to, this needs no --in.
     #[arg(long, value_name = "NAME")]
     forget_target: Vec<String>,
     /// Only show which entries can be removed.
-    #[arg(long)]
+    #[arg(long, requires = "input")]
     check: bool,
     /// Do not ask for confirmation.
     #[arg(long, conflicts_with = "check")]
@@ -28,6 +29,9 @@ pub(crate) struct ArchiveArgs {
 }
 
 pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
+    if args.input.is_empty() {
+        return forget_targets(app, args).await;
+    }
     let (mut history, mut export_checkpoint) = (HistoryReader::partial(app)?, String::new());
     history.read_files(&args.input, |line, _| {
         if let Line::Checkpoint(note) = line {
@@ -89,6 +93,18 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
             writeln!(out, "Archived {removed} entries. The nodes keep entry {kept_from} and later.")
         }
     })
+}
+
+async fn forget_targets(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    warn_of_unknown_targets(app, &client, &args.forget_target).await?;
+    if !args.yes {
+        app.confirm("Entries may then leave the nodes although these targets lack them.")?;
+    }
+    let request = ArchiveAuditRequest { forget_targets: args.forget_target, ..Default::default() };
+    let done = app.wait("waiting for the cluster", client.archive_audit(request)).await?.value;
+    let json = json!({ "first": done.first, "removed": 0, "removable_end": done.first, "limit": done.limit });
+    app.show(&json, |out| writeln!(out, "The nodes no longer keep entries for these targets."))
 }
 
 /// An unknown name is no error, because a repeated command has already forgotten the target.

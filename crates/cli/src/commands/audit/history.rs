@@ -1,18 +1,21 @@
-//! Verifies a *history*, one or more consecutive exports, from files or from the cluster.
+//! Verifies a *history*, one or more consecutive exports, from files, the archive or the cluster.
 
 use std::{
     fs::File,
     io::Read,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use conclave_audit::{
     Head, Verifier,
+    archive::{ArchiveDefect, Extractor, Summary},
     export::{Line, MAX_LINE},
 };
 use conclave_client::Client;
 use conclave_input::{Input, InputError, Limit};
-use conclave_inspect::audit::ExportStream;
+use conclave_inspect::audit::{Archive, ExportStream};
+use conclave_proto::v1::AuditHeadRequest;
 
 use super::approvals::ApprovalVerifier;
 use crate::{
@@ -22,6 +25,19 @@ use crate::{
 };
 
 pub(super) const EXPORT_LINE: Limit = Limit::new("a line of an audit file", MAX_LINE);
+
+/// Each pass reads the files that the leader has added during the one before.
+pub(crate) const ARCHIVE_PASSES: usize = 3;
+
+/// What a reader does about a file that the archive lacks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MissingFiles {
+    Fail,
+    /// The history begins with the oldest file that exists.
+    SkipOldest,
+    /// The caller reports the gaps.
+    Skip,
+}
 
 /// Checks the hashes, the checkpoints and the signatures of approvers.
 pub(crate) struct HistoryReader {
@@ -65,9 +81,27 @@ impl HistoryReader {
     pub(crate) async fn read_cluster(
         &mut self,
         client: &Client,
+        visit: impl FnMut(&Line, Option<&Head>),
+    ) -> Result<(), CliError> {
+        self.read_cluster_from(client, None, visit).await
+    }
+
+    /// Like [`Self::read_cluster`], but begins after `start` if the nodes still have those entries.
+    pub(crate) async fn read_cluster_from(
+        &mut self,
+        client: &Client,
+        start: Option<&Head>,
         mut visit: impl FnMut(&Line, Option<&Head>),
     ) -> Result<(), CliError> {
-        let (header, mut stream) = ExportStream::begin(client, None, false).await?;
+        let start = match start {
+            Some(start)
+                if start.size >= client.head(AuditHeadRequest::default()).await?.value.first =>
+            {
+                Some(start)
+            }
+            _ => None,
+        };
+        let (header, mut stream) = ExportStream::begin(client, start, false).await?;
         self.verifier.check_key(&header.audit_key)?;
         let mut next = Some(Line::Header(header));
         let mut progress = Progress::start();
@@ -80,6 +114,94 @@ impl HistoryReader {
             next = stream.next().await?;
         }
         Ok(())
+    }
+
+    /// Continues the history with every later entry of the archive, and computes each summary again.
+    pub(crate) async fn read_archive(
+        &mut self,
+        archive: &Arc<Archive>,
+        missing: MissingFiles,
+        mut visit: impl FnMut(&Line, Option<&Head>),
+    ) -> Result<(), CliError> {
+        let mut extractor = Extractor::default();
+        let mut progress = Progress::start();
+        let mut next = self.verifier.end().map_or(0, |end| end.size);
+        // The nodes go on trimming while a long archive is read.
+        for _ in 0..ARCHIVE_PASSES {
+            let mut links = archive.links(next..u64::MAX, 0).await?;
+            // No history leads across entries that a recovery has given up, as the signed links say.
+            if missing != MissingFiles::Skip
+                && let Some(last) =
+                    links.windows(2).rposition(|two| two[0].entries.end < two[1].entries.start)
+            {
+                links.drain(..=last);
+            }
+            for link in &links {
+                progress.update(|| format!("at entry {}", link.entries.start));
+                next = link.entries.end;
+                let may_skip = missing == MissingFiles::Skip
+                    || (missing == MissingFiles::SkipOldest && self.verifier.end().is_none());
+                let lost = match archive.summary(link).await? {
+                    None => link.path(),
+                    Some(summary) => match archive.file(&summary).await? {
+                        None => summary.file_path(),
+                        Some(file) => {
+                            self.read_archived_file(
+                                archive,
+                                &summary,
+                                &file,
+                                &mut extractor,
+                                &mut visit,
+                            )?;
+                            continue;
+                        }
+                    },
+                };
+                if !may_skip {
+                    let advice = if self.verifier.end().is_none() {
+                        ". If the oldest files have expired, add --partial"
+                    } else {
+                        ""
+                    };
+                    return Err(CliError::Unproven(format!(
+                        "{}{advice}",
+                        archive.damage(&lost, link, &ArchiveDefect::Missing)
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_archived_file(
+        &mut self,
+        archive: &Archive,
+        summary: &Summary,
+        file: &[u8],
+        extractor: &mut Extractor,
+        mut visit: impl FnMut(&Line, Option<&Head>),
+    ) -> Result<(), CliError> {
+        let Summary { link, extract, .. } = summary;
+        // A wrong digest names the file, and so is the better error.
+        let mut pushed = Ok(());
+        let read = summary.file.read(file, |bytes| {
+            let line = Line::parse(bytes).map_err(|_| ArchiveDefect::Malformed)?;
+            match &line {
+                _ if pushed.is_err() => return Ok(()),
+                Line::Entry(entry) => extractor.push(entry, Some(extract)),
+                Line::Header(header) if *header == summary.file.header => {}
+                Line::Checkpoint(note) if *note == summary.file.checkpoint => {}
+                _ => return Err(ArchiveDefect::Digest),
+            }
+            visit(&line, self.verifier.head());
+            pushed = self.push(&line);
+            Ok(())
+        });
+        read.map_err(|defect| archive.damage(&summary.file_path(), link, &defect))?;
+        pushed?;
+        Ok(extractor
+            .verify(extract)
+            .map_err(|defect| archive.damage(&link.path(), link, &defect))?)
     }
 
     pub(crate) fn push(&mut self, line: &Line) -> Result<(), CliError> {

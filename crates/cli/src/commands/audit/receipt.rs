@@ -9,9 +9,8 @@ use conclave_audit::{
     export::{DecryptedEntry, Line},
     receipt::{MAX_RECEIPT, Receipt},
 };
-use conclave_client::Client;
 use conclave_input::{InputError, Limit, read_text};
-use conclave_inspect::audit::{ReceiptBuilder, fetch_receipt, find_request};
+use conclave_inspect::audit::{AuditSource, ReceiptBuilder, fetch_receipt, find_request};
 use serde_json::json;
 
 use super::{
@@ -53,8 +52,8 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
     let key = app.audit_key()?;
     let mut fetched = None;
     if args.input.is_empty() {
-        let client = app.client_without_request_id()?;
-        fetched = app.wait("reading the log", fetch(&client, args.index, &request_id)).await?;
+        let source = app.audit_source(&app.client_without_request_id()?).await?;
+        fetched = app.wait("reading the log", fetch(&source, args.index, &request_id)).await?;
     }
     let bytes = match fetched {
         Some(receipt) => receipt.encode(),
@@ -65,20 +64,31 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
     show(app, &bytes)
 }
 
-/// Asks a node for the receipt. `None` leaves the answer to an export, so that a search is never
+/// Asks a node or the archive for the receipt. `None` leaves the answer to an export, so that a search is never
 /// the reason for "no such entry".
 async fn fetch(
-    client: &Client,
+    source: &AuditSource,
     index: Option<u64>,
     request_id: &str,
 ) -> Result<Option<Receipt>, CliError> {
-    let matches = match index {
+    let mut matches = match index {
         Some(index) => BTreeSet::from([index]),
-        None => find_request(client, request_id, MATCHES_SHOWN_MAX as u64).await?,
+        None => {
+            find_request(&(&source.client).into(), request_id, MATCHES_SHOWN_MAX as u64).await?
+        }
     };
+    if let Some(archive) = source.archive.as_ref().filter(|_| matches.is_empty()) {
+        matches = find_request(source, request_id, MATCHES_SHOWN_MAX as u64).await?;
+        if matches.is_empty() && !archive.gaps().is_empty() {
+            return Err(archive.incomplete().into());
+        }
+    }
     refuse_several(&matches)?;
     let Some(index) = matches.first() else { return Ok(None) };
-    let receipt = fetch_receipt(client, *index).await?;
+    let receipt = match (fetch_receipt(&source.client, *index).await?, &source.archive) {
+        (None, Some(archive)) => archive.receipt(*index).await?,
+        (kept, _) => kept,
+    };
     Ok(receipt.filter(|it| request_id.is_empty() || it.entry.entry.request_id == request_id))
 }
 
@@ -106,7 +116,7 @@ async fn build_from_export(
     refuse_several(&builder.matches)?;
     builder.complete.ok_or_else(|| {
         let advice = match args.input.is_empty() {
-            true => "for an archived entry, give the export with --in",
+            true => "for an archived entry, give --audit-archive, or the export with --in",
             false => "give an export that contains it",
         };
         CliError::NotDone(format!(

@@ -1,6 +1,6 @@
 //! A search of the audit log that shows its progress on the terminal.
 
-use conclave_client::Client;
+use conclave_inspect::audit::AuditSource;
 use conclave_proto::v1::{ListAuditRequest, ListAuditResponse};
 
 use crate::{app::progress::Progress, error::CliError};
@@ -12,10 +12,10 @@ pub(crate) struct Search {
 
 impl Search {
     pub(crate) async fn start(
-        client: &Client,
+        source: &AuditSource,
         request: ListAuditRequest,
     ) -> Result<Self, CliError> {
-        let entries = conclave_inspect::audit::Search::start(client, request).await?;
+        let entries = conclave_inspect::audit::Search::start(source, request).await?;
         Ok(Self { entries, progress: Progress::start() })
     }
 

@@ -2,17 +2,20 @@
 //!
 //! An *event* is an audit entry in the shape of a CloudTrail record.
 
+use std::sync::Arc;
 use std::{
     io::{BufWriter, Write},
     path::PathBuf,
 };
 
 use clap::Args;
+use conclave_audit::export::DecryptedEntry;
 use conclave_audit::{
     Hash, Origin,
     event::{EVENT_BYTES_LIMITS, EventSource, Shape, gaps::GapFinder},
     export::Line,
 };
+use conclave_inspect::audit::Archive;
 use conclave_inspect::audit::ExportStream;
 use conclave_proto::{
     audit::AuditCursor,
@@ -82,7 +85,7 @@ pub(super) async fn status(app: &App) -> Result<(), CliError> {
             "acknowledged": cursor.next,
             "lag": lag(cursor),
             "kind": settings.map(|it| &it.kind),
-            "confirms_storage": settings.map(|it| it.kind == "files"),
+            "confirms_storage": settings.map(|it| ["files", "archive"].contains(&it.kind.as_str())),
             "permits_archiving": settings.map(|it| it.permits_archiving),
         })
     };
@@ -118,6 +121,9 @@ fn caveat(cursor: &AuditCursor, node: &str) -> Option<String> {
     match settings.kind.as_str() {
         "syslog" => Some(format!(
             "{target}: syslog cannot confirm that events are stored; check with `conclave audit gaps`. {archiving}"
+        )),
+        "archive" => Some(format!(
+            "{target}: the archive gets a file for each 16 MiB of the log and each hour, so a lag of that size is normal."
         )),
         "" => Some(format!(
             "{target}: not in the configuration of {node}. Add the target there, or give `conclave audit archive` the flag --forget-target {target}."
@@ -195,17 +201,39 @@ pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError>
         };
         return print_account_events(app, &source, range, bytes_max).await;
     }
-    let (client, request) =
-        (app.client()?, ExportAuditRequest { first: range.from, ..Default::default() });
-    let (header, mut stream) = ExportStream::request(&client, request).await?;
-    if header.first != range.from {
+    let log = app.audit_source(&app.client()?).await?;
+    let request = ExportAuditRequest {
+        first: if log.archive.is_some() { 0 } else { range.from },
+        ..Default::default()
+    };
+    let (mut header, mut stream) = ExportStream::request(&log.client, request).await?;
+    let source = EventSource {
+        origin: header.origin.clone(),
+        account: header.account.clone(),
+        shape: args.shape,
+    };
+    let mut out = BufWriter::new(stdout_for_json());
+    let mut next = range.from;
+    if let Some(archive) = &log.archive {
+        drop(stream);
+        if next < header.first {
+            let print = |entry: &_, before: &_| {
+                writeln!(out, "{}", source.encode_within(entry, before, bytes_max))
+            };
+            next = print_archived(archive, range, print).await?;
+        }
+        if range.to.is_some_and(|to| to < next) {
+            return out.flush().map_err(CliError::Stdout);
+        }
+        (header, stream) =
+            ExportStream::request(&log.client, ExportAuditRequest { first: next, ..request })
+                .await?;
+    }
+    if header.first != next {
         return Err(archived_before(header.first));
     }
     let mut previous_hash = Hash::try_from(header.previous_hash.as_slice())
         .map_err(|_| CliError::Protocol("the export's header is malformed"))?;
-    let source = EventSource { origin: header.origin, account: header.account, shape: args.shape };
-    let mut out = BufWriter::new(stdout_for_json());
-    let mut next = range.from;
     while let Some(Line::Entry(entry)) = stream.next().await?
         && range.to.is_none_or(|to| entry.index <= to)
     {
@@ -219,6 +247,36 @@ pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError>
         app.print_note(&format!("warning: --to {to}: the log ends before entry {next}"));
     }
     Ok(())
+}
+
+/// Gives `print` the archived entries of `range`, each with the hash before it. Returns the index
+/// after the last file.
+async fn print_archived(
+    archive: &Arc<Archive>,
+    range: IndexRange,
+    mut print: impl FnMut(&DecryptedEntry, &Hash) -> std::io::Result<()>,
+) -> Result<u64, CliError> {
+    let wanted = range.from..=range.to.unwrap_or(u64::MAX);
+    let mut next = range.from;
+    for link in archive.links(next..u64::MAX, 0).await? {
+        if !wanted.contains(&next) {
+            break;
+        }
+        if link.entries.start > next {
+            return Err(archive.incomplete().into());
+        }
+        let mut printed = Ok(());
+        let summary = archive.require_summary(&link).await?;
+        let visited = archive.visit_entries(&summary, |before, entry| {
+            if printed.is_ok() && wanted.contains(&entry.index) {
+                printed = print(&entry, &before.hash);
+            }
+        });
+        visited.await?;
+        printed.map_err(CliError::Stdout)?;
+        next = link.entries.end;
+    }
+    Ok(next)
 }
 
 /// A further account gets no export, so its events come from its listing.

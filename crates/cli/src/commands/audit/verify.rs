@@ -12,6 +12,7 @@ use conclave_audit::{
     Expectation, Finding, Head, Report, Verifier, action::AuditAction, export::Line,
     parameters::parameter,
 };
+use conclave_inspect::audit::{Archive, Branch, BranchFinder};
 use conclave_proto::{
     audit::{Entry, Outcome},
     v1::StatusRequest,
@@ -21,9 +22,9 @@ use serde_json::{Value, json};
 use super::{
     approvals::ApprovalVerifier,
     heads::{self, HeadComparison, NodeHead},
-    history::HistoryReader,
+    history::{HistoryReader, MissingFiles},
 };
-use crate::{app::App, error::CliError};
+use crate::{app::App, error::CliError, output::printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
@@ -34,26 +35,103 @@ pub(crate) struct VerifyArgs {
     /// The size and root hash from an earlier verification. The log must extend that earlier log.
     #[arg(long, value_name = "SIZE:HASH")]
     expect: Vec<Expectation>,
-    /// Accept exports that begin after entry 0, without an --expect for their start.
-    #[arg(long, requires = "input")]
+    /// Accept exports that begin after entry 0, without an --expect for their start, or an archive
+    /// whose oldest files have expired.
+    #[arg(long)]
     partial: bool,
+    /// Verify only the archive of --audit-archive, and call no node.
+    #[arg(long, conflicts_with = "input")]
+    offline: bool,
 }
 
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
-    if args.input.is_empty() {
-        return verify_cluster(app, HistoryReader::new(verifier.partial())).await;
+    let missing = if args.partial { MissingFiles::SkipOldest } else { MissingFiles::Fail };
+    if args.input.is_empty() && !args.offline {
+        return verify_cluster(app, HistoryReader::new(verifier.partial()), missing).await;
     }
     let mut history = HistoryReader::new(if args.partial { verifier.partial() } else { verifier });
+    if args.offline {
+        return verify_archive(app, history, missing).await;
+    }
+    if app.has_typed_archive() {
+        return Err(CliError::Usage(
+            "--in verifies only the given exports; leave out either --in or --audit-archive"
+                .to_owned(),
+        ));
+    }
     history.read_files(&args.input, |_, _| {})?;
-    show(app, &history.verifier.finish()?, &history.approvals, None)
+    show(app, &history.verifier.finish()?, &history.approvals, None, None)
+}
+
+async fn verify_archive(
+    app: &App,
+    mut history: HistoryReader,
+    missing: MissingFiles,
+) -> Result<(), CliError> {
+    let archive = app.offline_archive(app.audit_key()?).await?;
+    let archive = archive.ok_or_else(|| {
+        CliError::Usage("--offline needs --audit-archive; give exports with --in".to_owned())
+    })?;
+    let mut finder = BranchFinder::list(&archive).await?;
+    let visit = |line: &Line, _: Option<&Head>| {
+        if let Line::Entry(entry) = line {
+            finder.push(entry);
+        }
+    };
+    history.read_archive(&archive, missing, visit).await?;
+    let report = history.verifier.finish()?;
+    finder.forget_successor(&report.end);
+    let branches = check_branches(finder, &archive, &report).await?;
+    show(app, &report, &history.approvals, Some(&branches), None)
+}
+
+/// Returns the other histories in the archive. Fails if one of them shows a truncation.
+async fn check_branches(
+    finder: BranchFinder,
+    archive: &Archive,
+    report: &Report,
+) -> Result<Vec<Branch>, CliError> {
+    let branches = finder.finish(archive, report.first).await?;
+    match branches.iter().find(|branch| branch.is_signed && !branch.is_explained) {
+        Some(Branch { entries, path, .. }) => Err(CliError::Unproven(format!(
+            "the log is truncated or rewritten: the archive has signed entries up to {} that the log of {} entries lacks, and no recovery explains them; see {}",
+            entries.end - 1,
+            report.end.size,
+            printable(path)
+        ))),
+        None => Ok(branches),
+    }
+}
+
+fn describe_branch(Branch { entries, path, is_signed, .. }: &Branch) -> String {
+    let origin = match is_signed {
+        true => "another history, which a recovery or a restore has left behind",
+        false => "another history, which the given audit key has not signed",
+    };
+    format!(
+        "The archive also has the entries {} to {} of {origin}. It begins in {}.",
+        entries.start,
+        entries.end - 1,
+        printable(path)
+    )
 }
 
 /// Verifies an export of the cluster, and compares the export with the chain head of every node.
 ///
 /// The heads are fetched *before* the export, so that the export normally covers every head.
-async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), CliError> {
+async fn verify_cluster(
+    app: &App,
+    mut history: HistoryReader,
+    missing: MissingFiles,
+) -> Result<(), CliError> {
     let client = app.client()?;
+    let archive = app.audit_source(&client).await?.archive;
+    let mut finder = match &archive {
+        Some(archive) => Some(app.wait("listing the archive", BranchFinder::list(archive)).await?),
+        None if missing == MissingFiles::Fail => None,
+        None => return Err(CliError::Usage("--partial needs --in or --audit-archive".to_owned())),
+    };
     let open = client.only_open();
     let status = open.status(StatusRequest { local_only: false });
     let nodes = app.wait("listing the nodes", status).await?.value.nodes;
@@ -64,20 +142,25 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
     let sizes: Vec<u64> = node_heads.iter().filter_map(|it| Some(it.head?.size)).collect();
     let mut hashes = BTreeMap::new();
     let (mut archived, mut lost) = (0, 0);
-    let visit = |line: &Line, before: Option<&Head>| {
+    let mut visit = |line: &Line, before: Option<&Head>| {
         let wanted = before.filter(|head| sizes.contains(&head.size));
         hashes.extend(wanted.map(|head| (head.size, head.hash)));
         if let Line::Entry(exported) = line {
+            finder.iter_mut().for_each(|finder| finder.push(exported));
             archived =
                 removed_end(&exported.entry, AuditAction::ArchiveAudit, "end").unwrap_or(archived);
             lost = removed_end(&exported.entry, AuditAction::RecoverDomain, "lostAuditEnd")
                 .unwrap_or(lost);
         }
     };
-    app.wait("verifying", history.read_cluster(&client, visit)).await?;
+    if let Some(archive) = &archive {
+        history.read_archive(archive, missing, &mut visit).await?;
+    }
+    let start = history.verifier.end().cloned();
+    app.wait("verifying", history.read_cluster_from(&client, start.as_ref(), visit)).await?;
     let (report, approvals) = (history.verifier.finish()?, history.approvals);
     // Only the signed log itself can excuse a missing beginning.
-    if report.first > archived.max(lost) {
+    if report.first > archived.max(lost) && missing == MissingFiles::Fail {
         return Err(Finding::Gap { index: archived.max(lost), first: report.first }.into());
     }
     if lost > archived {
@@ -85,6 +168,10 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
             "warning: a recovery has given up the audit entries before {lost}; see its entry RecoverDomain"
         ));
     }
+    let branches = match finder.zip(archive) {
+        Some((finder, archive)) => Some(check_branches(finder, &archive, &report).await?),
+        None => None,
+    };
     node_heads.iter_mut().for_each(|node_head| node_head.ignore_before(report.first));
 
     // The exporting node may lag. Nodes that are ahead are compared at the size of the export.
@@ -100,7 +187,7 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
     }
     hashes.insert(size, report.checkpoint.head);
     let comparison = HeadComparison::new(&node_heads, &hashes);
-    show(app, &report, &approvals, Some((&node_heads, &comparison)))?;
+    show(app, &report, &approvals, branches.as_deref(), Some((&node_heads, &comparison)))?;
     comparison.into_result()
 }
 
@@ -116,6 +203,7 @@ fn show(
     app: &App,
     report: &Report,
     approvals: &ApprovalVerifier,
+    branches: Option<&[Branch]>,
     online: Option<(&[NodeHead], &HeadComparison)>,
 ) -> Result<(), CliError> {
     let point = &report.checkpoint;
@@ -140,8 +228,16 @@ fn show(
         json["voters"] = json!(comparison.voters);
         json["voters_agreeing"] = json!(comparison.agreeing);
     }
+    if let Some(branches) = branches {
+        let to_json = |it: &Branch| json!({ "first": it.entries.start, "end": it.entries.end, "file": it.path, "signed": it.is_signed });
+        json["other_histories"] = branches.iter().map(to_json).collect();
+    }
     app.show(&json, |out| {
         writeln!(out, "{report}")?;
+        if let Some(branches) = branches {
+            writeln!(out, "The archive's summaries match these entries.")?;
+            branches.iter().try_for_each(|branch| writeln!(out, "{}", describe_branch(branch)))?;
+        }
         if approvals.signatures > 0 {
             writeln!(out, "Valid signatures of approvers: {}.", approvals.signatures)?;
         }

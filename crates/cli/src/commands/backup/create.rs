@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use conclave_analysis::health::find_standstill;
+use conclave_backup::SharedSegments;
 use conclave_backup::{BackupSource, CreatedBackup, Location, Pruned, Repository, Segment};
 use conclave_client::Client;
 use conclave_proto::v1::{
@@ -33,13 +34,17 @@ pub(crate) struct CreateArgs {
     /// After the verification, delete all but this many backups. By default, nothing is deleted.
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZero<usize>>,
+    /// Verify and repair all audit files of earlier backups now. By default, each is reread once in 30 days.
+    #[arg(long)]
+    reread: bool,
 }
 
 pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     let source = RemoteSource::new(app.client_without_request_id()?);
     let domain = require_domain(app)?;
     let repository = Repository::open_or_create(&args.to)?;
-    let created = app.wait("writing the backup", repository.create(&source, domain)).await;
+    let shared = if args.reread { SharedSegments::Reread } else { SharedSegments::Scrub };
+    let created = app.wait("writing the backup", repository.create(&source, domain, shared)).await;
     if created.is_err() && source.has_begun.load(Ordering::Relaxed) {
         // A store may quote the signed request in its error, so the audit log gets no reason.
         let failure = format!("no verified backup has reached {}", args.to);

@@ -1,6 +1,6 @@
 //! The changes that a restore would undo, from the audit entries after the backup.
 //!
-//! The entries come from the key journal, an export of the audit log, or a newer backup. Without any,
+//! The entries come from the key journal, the audit archive, an export, or a newer backup. Without any,
 //! nobody can know the changes, and the report says so.
 
 use std::{
@@ -23,6 +23,7 @@ use conclave_server::recovery::JournalSummary;
 use serde_json::{Value, json};
 
 use crate::{
+    app::App,
     commands::{audit::history::HistoryReader, recover::saved_keys::drop_salvaged},
     error::CliError,
     time::utc,
@@ -45,6 +46,8 @@ pub(super) struct LostChanges {
     replayed: RangeInclusive<u64>,
     /// The cluster time that the replay reaches.
     replayed_ms: u64,
+    /// The cluster time that the audit archive reaches.
+    archived_ms: u64,
     changes: ChangeList,
     pub(super) clients: LockedOutClients,
 }
@@ -61,6 +64,7 @@ impl LostChanges {
             tips: BTreeMap::from([(checkpoint.head, checkpoint.time_ms)]),
             uncovered: newer.iter().map(|it| it.unauthenticated().checkpoint.head).collect(),
             seen: BTreeSet::new(),
+            archived_ms: 0,
             replayed: backup.log_index..=journal.replay.as_ref().map_or(0, |it| it.log_index),
             replayed_ms: journal.replay.as_ref().map_or(0, |it| it.time_ms),
             changes: ChangeList::default(),
@@ -86,6 +90,26 @@ impl LostChanges {
                 );
             }
         })
+    }
+
+    /// Takes the changes in the summaries that continue `backup`, if an archive is given.
+    pub(super) async fn add_archive(
+        &mut self,
+        app: &App,
+        backup: &Manifest,
+    ) -> Result<(), CliError> {
+        let key = app.audit_key().unwrap_or_else(|_| backup.audit_key.clone());
+        let Some(archive) = app.offline_archive(key).await? else { return Ok(()) };
+        let reading =
+            archive.visit_later_summaries(&backup.checkpoint, &backup.audit_key, |summary| {
+                self.archived_ms = self.archived_ms.max(summary.link.last_ms);
+                for (place, entry) in
+                    summary.entries().filter(|(it, _)| it.index >= backup.checkpoint.size)
+                {
+                    self.list((place.log_index, place.position), entry);
+                }
+            });
+        Ok(app.wait("reading the audit archive", reading).await?)
     }
 
     /// Takes the entry that leads from the chain hash `before` to `hash`.
@@ -167,7 +191,14 @@ impl LostChanges {
     }
 
     fn known_until(&self) -> String {
-        utc(self.tips.values().copied().min().unwrap_or_default().max(self.replayed_ms))
+        utc(self
+            .tips
+            .values()
+            .copied()
+            .min()
+            .unwrap_or_default()
+            .max(self.replayed_ms)
+            .max(self.archived_ms))
     }
 
     pub(super) fn to_text(&self) -> String {

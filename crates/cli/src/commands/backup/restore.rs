@@ -171,6 +171,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     if !args.history.is_empty() {
         lost.add_history(&args.history, manifest, app.audit_key().ok())?;
     }
+    let archived = lost.add_archive(app, manifest).await;
     for signed in &newer {
         let Manifest { id, checkpoint, .. } = signed.unauthenticated();
         if lost.uncovered.contains(&checkpoint.head)
@@ -179,6 +180,10 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         {
             skip(id, &error);
         }
+    }
+    let archive_failure = archived.err().map(|error| error.to_string());
+    if let Some(reason) = &archive_failure {
+        report += &format!("\nWARNING: The audit archive was not read to its end: {reason}\n");
     }
     // The list is advice, and its failure must not stop a restore.
     let inventory = recovery::read_inventory(&backup, &keyring, &saved);
@@ -194,6 +199,9 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         json["journal"] = saved_keys::to_json(saved.summary());
         json["lost_audit"] = json!(audit_loss.as_ref().map(audit_loss_json));
         json["undone"] = lost.to_json();
+        if let Some(reason) = &archive_failure {
+            json["undone"]["archive_failure"] = json!(reason);
+        }
         json
     };
     let (Some(config), false) = (&args.config, args.dry_run) else {

@@ -1,15 +1,20 @@
 //! Verifies and folds the logs of several domains. The header of an export selects the domain.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use conclave_audit::export::LineParser;
 use conclave_audit::export::{Header, Line};
 use conclave_audit::residency::{DomainHistory, DomainLog, Moment};
 use conclave_audit::{Expectation, ExpectationError, Report, Verifier, VerifierKey};
+use conclave_audit::{Head, archive::Summary, repeats::WINDOW_MS};
 use conclave_client::Client;
+use conclave_inspect::audit::Archive;
+use futures::TryStreamExt;
 
-use crate::commands::audit::history::{HistoryReader, read_export};
+use crate::commands::audit::history::{ARCHIVE_PASSES, HistoryReader, MissingFiles, read_export};
 use crate::error::CliError;
 use crate::output::printable;
 
@@ -36,6 +41,10 @@ struct LogReader {
     key: VerifierKey,
     reader: HistoryReader,
     log: DomainLog,
+    /// The fold has only the summaries of the entries before this index.
+    summarized: u64,
+    /// Where the cluster continues the archive.
+    archive_end: Option<Head>,
 }
 
 impl LogReaders {
@@ -57,6 +66,8 @@ impl LogReaders {
         }
         let reader = |(key, expected): (&VerifierKey, Vec<Expectation>)| LogReader {
             key: key.clone(),
+            summarized: 0,
+            archive_end: None,
             reader: HistoryReader::new(Verifier::new(Some(key.clone()), expected).with_gaps()),
             log: DomainLog {
                 name: domain_name(key).to_owned(),
@@ -101,15 +112,54 @@ impl LogReaders {
         Ok(())
     }
 
+    /// Continues the first log with every entry of the archive.
+    pub(crate) async fn read_archive(
+        &mut self,
+        archive: &Arc<Archive>,
+        mut visit: impl FnMut(&Line),
+    ) -> Result<(), CliError> {
+        let LogReader { reader, log, archive_end, .. } = &mut self.0[0];
+        let reading = reader.read_archive(archive, MissingFiles::Skip, |line, _| {
+            fold(log, line);
+            visit(line);
+        });
+        reading.await?;
+        *archive_end = reader.verifier.end().cloned();
+        Ok(())
+    }
+
+    /// Begins the first log with the summaries of the archive. The cluster must continue it.
+    pub(crate) async fn read_summaries(
+        &mut self,
+        archive: &Arc<Archive>,
+        mut visit: impl FnMut(&Summary),
+    ) -> Result<(), CliError> {
+        let LogReader { log, summarized, archive_end, .. } = &mut self.0[0];
+        // The cluster repeats the last minutes, whose requests later entries may retry.
+        let mut recent = VecDeque::new();
+        for _ in 0..ARCHIVE_PASSES {
+            let mut summaries = archive.summaries(archive.links(*summarized..u64::MAX, 0).await?);
+            while let Some(summary) = summaries.try_next().await? {
+                log.history.push_summary(&summary);
+                visit(&summary);
+                *summarized = summary.link.entries.end;
+                recent.retain(|(last_ms, _)| summary.link.last_ms.abs_diff(*last_ms) <= WINDOW_MS);
+                recent.push_back((summary.link.last_ms, summary.file.header.start));
+            }
+        }
+        *archive_end = recent.pop_front().map(|(_, start)| start);
+        Ok(())
+    }
+
     /// Continues the first log with the entries that the nodes keep.
     pub(crate) async fn read_cluster(
         &mut self,
         client: &Client,
         mut visit: impl FnMut(&Line),
     ) -> Result<(), CliError> {
-        let LogReader { reader, log, .. } = &mut self.0[0];
+        let LogReader { reader, log, archive_end, .. } = &mut self.0[0];
         reader
-            .read_cluster(client, |line, _| {
+            .read_cluster_from(client, archive_end.as_ref(), |line, _| {
                 fold(log, line);
                 visit(line);
             })
@@ -120,7 +170,7 @@ impl LogReaders {
     pub(crate) fn finish(self) -> Result<(Vec<DomainLog>, Vec<Report>), CliError> {
         let (mut logs, mut reports) = (Vec::<DomainLog>::new(), Vec::new());
         let has_linked_keys = self.0.len() > 1;
-        for LogReader { key, reader, mut log } in self.0 {
+        for LogReader { key, reader, mut log, summarized, .. } in self.0 {
             if has_linked_keys && log.id.is_empty() {
                 return Err(CliError::Usage(format!(
                     "no export in --history has the audit key of {}; add the export",
@@ -130,7 +180,7 @@ impl LogReaders {
             let report = reader.verifier.finish()?;
             log.end_ms = report.checkpoint.time_ms;
             logs.push(log);
-            reports.push(report);
+            reports.push(Report { summarized, ..report });
         }
         Ok((logs, reports))
     }

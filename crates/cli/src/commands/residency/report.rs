@@ -31,8 +31,8 @@ pub(crate) struct ReportArgs {
     /// The audit key of a linked domain whose exports are in --history; repeat for each domain.
     #[arg(long = "linked-audit-key", value_name = "KEY", requires = "history")]
     linked_audit_keys: Vec<VerifierKey>,
-    /// Read only the exports, and call no node.
-    #[arg(long, requires = "history")]
+    /// Read only the exports and the archive, and call no node.
+    #[arg(long)]
     offline: bool,
     /// The size and root hash from an earlier report or verification. The log must extend that
     /// earlier log. For a linked domain, write NAME=SIZE:HASH.
@@ -50,6 +50,21 @@ pub(super) async fn run(app: &App, args: ReportArgs) -> Result<(), CliError> {
     let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
     let client = if args.offline { None } else { Some(app.client()?) };
     readers.read_files(&args.history, |_| {})?;
+    let archive = match &client {
+        Some(client) => app.audit_source(client).await?.archive,
+        None => app.offline_archive(app.audit_key()?).await?,
+    };
+    let reads_all = args.offline || !args.history.is_empty() || !args.expect.is_empty();
+    match &archive {
+        Some(archive) if reads_all => readers.read_archive(archive, |_| {}).await?,
+        Some(archive) => {
+            app.wait("reading the archive", readers.read_summaries(archive, |_| {})).await?
+        }
+        None if args.offline && args.history.is_empty() => {
+            return Err(CliError::Usage("--offline needs --history or --audit-archive".to_owned()));
+        }
+        None => {}
+    }
     if let Some(client) = client {
         app.wait("reading the audit log", readers.read_cluster(&client, |_| {})).await?;
     }
@@ -102,6 +117,9 @@ fn to_json(page: &Page, parts: &[Part<'_>]) -> Value {
         let Checkpoint { origin, size, root, time_ms, .. } = &verified.checkpoint;
         let mut domain = json!(report);
         domain["name"] = json!(name);
+        if verified.summarized > 0 {
+            domain["summarized_entries"] = json!(verified.summarized);
+        }
         domain["origin"] = json!(origin.as_str());
         domain["checkpoint"] = json!({
             "size": size,

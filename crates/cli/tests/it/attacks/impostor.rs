@@ -239,7 +239,9 @@ impl Impostor {
             "GetNodeInfo" | "Describe" | "Join" | "InstallSnapshot" | "WatchLeader"
             | "ReadIndex" | "AddLearner" | "ChangeMembers" | "FetchChainEntries"
             | "GetPeerPosition" | "GetCheckpoint" | "StoreShare" | "TransferLeadership"
-            | "Drain" | "GetSegmentStart" | "CheckHistory" | "FetchIssuerKeys" => Vec::new(),
+            | "Drain" | "GetSegmentStart" | "CheckHistory" | "FetchIssuerKeys" | "CheckArchive" => {
+                Vec::new()
+            }
             "PollFence" => peer::PollFenceRequest { confirm_quorum: true }.encode_to_vec(),
             new => panic!("say what an impostor sends to the new method {new}"),
         }

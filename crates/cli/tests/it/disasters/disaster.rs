@@ -111,6 +111,8 @@ fn replace_shares(site: &mut Site, command: &str) {
     let shares = site.path("new-shares");
     let id = fs::read_to_string(shares.join("domain-id")).unwrap();
     site.cluster.use_operator_shares((shares, id.trim().to_owned()));
+    let audit_key = site.status()["audit_verifier_key"].as_str().unwrap().to_owned();
+    site.cluster.extend_env([("CONCLAVE_AUDIT_KEY".to_owned(), audit_key)]);
 }
 
 /// The re-encryption of a policy ends its approvals, so no probe may overtake it.

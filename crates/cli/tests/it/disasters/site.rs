@@ -48,9 +48,11 @@ impl Site {
         let storage = tempfile::tempdir().unwrap();
         let backups = storage.path().join("backups");
         let events = storage.path().join("events");
+        let archive = storage.path().join("archive");
         fs::create_dir(&events).unwrap();
         let sections = format!(
             "[backup]\nto = {backups:?}\nevery = \"6h\"\n\
+             [audit]\narchive_to = {archive:?}\nlocal_gib = 0.1\n\
              [[audit.files]]\nname = \"files\"\ndir = {events:?}\n"
         );
         let mut site = Self::start(storage, &sections, "--sigv4");

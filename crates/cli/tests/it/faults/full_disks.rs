@@ -280,7 +280,7 @@ fn shell(cluster: &Cluster, role: &str, script: &str) -> Command {
 
 /// Grows the filler of the node's disk until at most `mib` are free. Unlike [`Disk::fill`], it
 /// does not take a reserve that is released meanwhile.
-fn leave_mib(cluster: &Cluster, id: &str, mib: u64) {
+pub fn leave_mib(cluster: &Cluster, id: &str, mib: u64) {
     let mount = cluster.dir.path().join(id).join("disk");
     let disk = rustix::fs::statvfs(&mount).unwrap();
     let filler = mount.join("filler");
@@ -290,7 +290,7 @@ fn leave_mib(cluster: &Cluster, id: &str, mib: u64) {
 }
 
 /// Sends up to 8 MB of Encrypt requests. Returns the first error, or an empty text.
-fn flood(cluster: &Cluster, key: &str) -> String {
+pub fn flood(cluster: &Cluster, key: &str) -> String {
     let request = &EncryptRequest {
         key_id: key.to_owned(),
         plaintext: vec![1],
@@ -311,7 +311,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
 }
 
-fn wait_for_finding(cluster: &Cluster, id: &str, kind: &str) {
+pub fn wait_for_finding(cluster: &Cluster, id: &str, kind: &str) {
     wait_for(&format!("{kind} on {id}"), LONG, || {
         let is_wanted = |finding: &Value| finding["kind"] == kind;
         cluster.own_status(id)?["findings"].as_array()?.iter().any(is_wanted).then_some(())
@@ -324,7 +324,7 @@ fn wait_for_spare_voters(cluster: &Cluster, count: u32) {
     });
 }
 
-fn wait_for_reserve(cluster: &Cluster, id: &str) {
+pub fn wait_for_reserve(cluster: &Cluster, id: &str) {
     wait_for("the reserve", LONG, || {
         (Metrics::of(cluster, id).value("conclave_disk_reserve_bytes") >= 64 << 20).then_some(())
     });

@@ -5,7 +5,7 @@ mod bad_disk;
 mod catch_up;
 mod clocks;
 mod dealing_crashes;
-mod full_disks;
+pub mod full_disks;
 mod hanging;
 mod name_server;
 mod recovery;

@@ -39,6 +39,7 @@ test_rows! {
     backup_directory: rows::repository::DIRECTORY,
     #[cfg(feature = "s3")]
     s3: rows::repository::S3,
+    audit_archive: rows::audit_archive::ROW,
     audit_files: rows::audit_targets::FILES,
     audit_syslog: rows::audit_targets::SYSLOG,
     standard_error: rows::standard_error::ROW,

@@ -9,7 +9,7 @@
 
 mod batch;
 mod files;
-mod mount_guard;
+pub(super) mod mount_guard;
 mod stall;
 mod syslog;
 

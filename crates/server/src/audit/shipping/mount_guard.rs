@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 
 /// The mount point of a directory, as this process has last accepted it.
 #[derive(Default)]
-pub(super) struct MountGuard(Mutex<PathBuf>);
+pub(crate) struct MountGuard(Mutex<PathBuf>);
 
 impl MountGuard {
     /// Fails if `dir` has fallen back to the file system below its mount. Blocks.
-    pub(super) fn check(&self, dir: &Path) -> io::Result<()> {
+    pub(crate) fn check(&self, dir: &Path) -> io::Result<()> {
         self.accept(find_mount_point(dir)?)
     }
 

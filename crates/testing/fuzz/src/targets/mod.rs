@@ -55,6 +55,7 @@ pub const TARGETS: &[Target] = &[
     disk::AUDIT_SEGMENT,
     audit::index::AUDIT_INDEX,
     audit::packed::PACKED_ENTRY,
+    audit::archive::AUDIT_ARCHIVE,
     audit::gaps::AUDIT_GAPS,
     disk::DATA_DIRECTORY,
     disk::HSM_WRAPPED,

@@ -88,6 +88,7 @@ each![
     audit_index,
     packed_entry,
     audit_gaps,
+    audit_archive,
     data_directory,
     hsm_wrapped,
     journal_object,

@@ -81,31 +81,35 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     };
     // `--request-id` is a search filter here, so the calls get random ids.
     let client = app.client_without_request_id()?;
+    let source = app.audit_source(&client).await?;
     let mut alias_note = None;
     if let Some(key) = args.key.name() {
-        let scope = app.wait("looking up the key", read_key_scope(&client, &key)).await?;
+        let scope = app.wait("looking up the key", read_key_scope(&source, &key)).await?;
         scope.limit(&mut request);
         alias_note = scope.note;
     }
     let mut printer = Printer::new(app.output());
-    let finding = Selection::find(&client, &request, |item| printer.measure(item));
+    let finding = Selection::find(&source, &request, |item| printer.measure(item));
     let selection = app.wait("reading the log", finding).await?;
     let truncated = selection.is_truncated;
     let mut warnings = args.texts.warnings(selection.count == 0);
     warnings.extend(period.warnings(selection.count == 0));
     warnings.extend(alias_note);
     if !truncated {
-        let lost = warn_of_lost_entries(&client, &request, selection.count == 0);
+        let lost = warn_of_lost_entries(&source, &request, selection.count == 0);
         warnings.extend(app.wait("asking", lost).await?);
         let first = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value.first;
-        warnings.extend((first > 0).then(|| {
+        warnings.extend((first > 0 && source.archive.is_none()).then(|| {
             format!(
-                "the entries before {first} are archived or were given up in a recovery, and were not searched; read the exports"
+                "the entries before {first} are archived or were given up in a recovery, and were not searched; give --audit-archive, or read the exports"
             )
         }));
     }
+    if let Some(archive) = source.archive.as_ref().filter(|_| truncated) {
+        warnings.extend(archive.gaps().into_iter().map(|(_, gap)| gap));
+    }
     let printer = printer.with_scope(Scope::of_log(app).await?.state_in_parts(app));
-    let entries = selection.into_entries(&client, request).await?;
+    let entries = selection.into_entries(&source, request).await?;
     let out: Box<dyn Write + Send> = match app.output() {
         Format::Table => Box::new(stdout_for_text()),
         Format::Json => stdout_for_json(),

@@ -6,7 +6,7 @@
 
 use std::io::{self, IsTerminal};
 
-use conclave_client::Client;
+use conclave_inspect::audit::AuditSource;
 use conclave_proto::v1::{ListAuditRequest, ListAuditResponse};
 use prost::Message;
 
@@ -39,14 +39,14 @@ pub(super) enum SelectedEntries {
 impl Selection {
     /// Finds the newest `request.limit` entries, and passes each of them to `measure`.
     pub(super) async fn find(
-        client: &Client,
+        source: &AuditSource,
         request: &ListAuditRequest,
         mut measure: impl FnMut(&ListAuditResponse),
     ) -> Result<Self, CliError> {
         // The extra entry reveals whether more entries match.
         let limit = request.limit.saturating_add(1);
         let backwards = ListAuditRequest { limit, newest_first: true, ..request.clone() };
-        let mut search = Search::start(client, backwards).await?;
+        let mut search = Search::start(source, backwards).await?;
         let mut found = Self { count: 0, is_truncated: false, oldest_index: 0, kept: Some(vec![]) };
         let mut bytes = 0;
         while let Some(item) = search.next().await? {
@@ -69,7 +69,7 @@ impl Selection {
     /// `request` is the request of [`Self::find`].
     pub(super) async fn into_entries(
         self,
-        client: &Client,
+        source: &AuditSource,
         request: ListAuditRequest,
     ) -> Result<SelectedEntries, CliError> {
         if let Some(kept) = self.kept {
@@ -77,7 +77,7 @@ impl Selection {
         }
         let (first, limit) = (self.oldest_index, self.count);
         let forwards = ListAuditRequest { first, limit, newest_first: false, ..request };
-        let mut search = Box::new(Search::start(client, forwards).await?);
+        let mut search = Box::new(Search::start(source, forwards).await?);
         if io::stdout().is_terminal() {
             search.hide_progress();
         }

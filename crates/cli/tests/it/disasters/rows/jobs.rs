@@ -31,6 +31,16 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
                 probe(|site| ship_audit_entry(site).map(drop))
             }),
         ),
+        job(
+            &[
+                "archive writer",
+                "archive window",
+                "archive status",
+                "archive location",
+                "archive setting",
+            ],
+            Row::new("the audit archive", ALWAYS, |_| probe(archives)),
+        ),
         job(&["audit index"], Row::new("the audit index", ALWAYS, |_| probe(indexes))),
         job(
             &["audit history"],
@@ -142,6 +152,15 @@ fn saves_keys(site: &mut Site) -> Result<(), String> {
     site.new_key();
     eventually(|| require(count() > before, "no new object"))?;
     site.wait_for_journal()
+}
+
+/// A lost summary gives the leader work without a full segment.
+fn archives(site: &mut Site) -> Result<(), String> {
+    let archive = site.storage("archive");
+    std::fs::rename(archive.join("summaries"), archive.join(site.new_name())).unwrap();
+    eventually(|| {
+        site.attempt(&format!("audit verify --audit-archive {}", archive.display())).map(drop)
+    })
 }
 
 fn indexes(site: &mut Site) -> Result<(), String> {

@@ -47,9 +47,11 @@ pub(super) fn row(kind: Kind) -> Row {
                 keeps_status(site, "/domain_key")
             })
         }
-        Kind::PublicKeys => Row::new("the public audit key", ALWAYS, |site| {
-            keeps_status(site, "/audit_verifier_key")
-        }),
+        Kind::PublicKeys => {
+            Row::new("the public audit key", after_theft(PASS_ON_AUDIT_KEY), |site| {
+                keeps_status(site, "/audit_verifier_key")
+            })
+        }
         Kind::ShareProofs => {
             Row::new("proofs of operator shares", after_new_shares(PROVE_SHARES), |site| {
                 site.run(&prove_share(site, 5));
@@ -92,8 +94,11 @@ pub(super) fn row(kind: Kind) -> Row {
             prints(&format!("audit list --request-id {id}"), "GenerateRandom".to_owned())
         }),
         Kind::AuditSigningKey => {
-            Row::new("the audit signing key", after_theft(KEEP_EXPORTS), |_| {
-                succeeds("audit verify".to_owned())
+            Row::new("the audit signing key", after_theft(PASS_ON_AUDIT_KEY), |site| {
+                succeeds(format!(
+                    "audit verify --audit-key {}",
+                    site.cluster.env()["CONCLAVE_AUDIT_KEY"]
+                ))
             })
         }
         Kind::Key => Row::new("keys", after_theft(REPLACE_KEYS), decrypts),
@@ -252,7 +257,7 @@ fn create_waiting_key(site: &mut Site) -> Probe {
 fn move_cursor(site: &mut Site) -> Probe {
     eventually(|| {
         let status = site.json("audit status");
-        require(status["targets"][0]["acknowledged"].as_u64() > Some(0), status)
+        require(status["targets"][1]["acknowledged"].as_u64() > Some(0), status)
     })
     .unwrap();
     let events = ship_audit_entry(site).unwrap();

@@ -40,8 +40,10 @@ pub(super) const ADMIT_CLIENTS: Fate = SURVIVES.named(
     "`conclave recover admit-clients`",
     "[admit clients](../guides/recover.md#hold-clients)",
 );
-pub(super) const KEEP_EXPORTS: Fate =
-    SURVIVES.named("keep your earlier exports", "keep your earlier [exports](../guides/audit.md)");
+pub(super) const PASS_ON_AUDIT_KEY: Fate = ENDS.named(
+    "Give it to the auditors yourself",
+    "[give the new key to the auditors](../guides/audit.md#replace-the-audit-key)",
+);
 pub(super) const REPLACE_KEYS: Fate = SURVIVES.named(
     "Replace each key",
     "[replace the keys](../guides/stolen-node.md#4-replace-the-applications-keys)",

@@ -1,5 +1,6 @@
 //! The rows, each with the fixture that lets its neighbour fail.
 
+pub mod audit_archive;
 pub mod audit_targets;
 pub mod cache_directory;
 pub mod credential_files;

@@ -1,0 +1,171 @@
+//! The signed summary of a file.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+
+use conclave_crypto::SigningKey;
+use conclave_crypto::sha256;
+use conclave_proto::audit::{
+    ArchiveExtract, ArchiveSummary, ArchiveTally, ArchivedEntry, Entry, SignedArchiveSummary,
+};
+use flate2::bufread::{GzEncoder, MultiGzDecoder};
+use prost::Message;
+
+use super::file::{FileFacts, LEVEL};
+use super::link::{ActionFilter, Link};
+use super::{ArchiveDefect, FILE_BYTES_MAX};
+use crate::export::Line;
+use crate::{Checkpoint, Head, VerifierKey};
+
+const FORMAT: u32 = 1;
+/// A checkpoint has no zero byte, so the two kinds of signatures cannot be confused.
+const SIGNATURE_LABEL: &[u8] = b"conclave/audit/summary/v1\0";
+
+/// An authentic summary: a trusted link or the auditor's key has vouched for it.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// The link to this summary.
+    pub link: Link,
+    /// The summaries just before this one, oldest first.
+    pub earlier: Vec<Link>,
+    /// The file with the entries.
+    pub file: FileFacts,
+    /// What the writer claims about the entries.
+    pub extract: ArchiveExtract,
+}
+
+impl Summary {
+    /// Signs a summary as `node`. Returns its link, and the compressed file.
+    pub fn encode(
+        node: &str,
+        earlier: &[Link],
+        file: &FileFacts,
+        extract: ArchiveExtract,
+        key: &SigningKey,
+    ) -> (Link, Vec<u8>) {
+        let mut link = describe(file, &extract);
+        let summary = ArchiveSummary {
+            format: FORMAT,
+            node: node.to_owned(),
+            header: Line::Header(file.header.clone()).encode(),
+            checkpoint: file.checkpoint.clone(),
+            frontier: file.end.frontier().iter().map(|node| node.to_vec()).collect(),
+            file_sha256: file.sha256.to_vec(),
+            earlier: Link::encode_all(earlier),
+            extract: Some(extract),
+        };
+        let summary = summary.encode_to_vec();
+        let signature = key.sign(&signed_message(&summary)).to_vec();
+        let content = SignedArchiveSummary { summary, signature }.encode_to_vec();
+        link.sha256 = sha256(&[&content]);
+        let mut compressed = Vec::new();
+        GzEncoder::new(content.as_slice(), LEVEL)
+            .read_to_end(&mut compressed)
+            .expect("a write to memory cannot fail");
+        (link, compressed)
+    }
+
+    /// Opens the compressed summary that a trusted `link` names.
+    pub fn open(compressed: &[u8], link: &Link) -> Result<Self, ArchiveDefect> {
+        let content = decompress(compressed)?;
+        if sha256(&[&content]) != link.sha256 {
+            return Err(ArchiveDefect::Digest);
+        }
+        Some(Self::parse(&content)?)
+            .filter(|summary| summary.link == *link)
+            .ok_or(ArchiveDefect::FalseSummary)
+    }
+
+    /// Opens a compressed summary. `None` unless `key` has signed it.
+    pub fn open_signed(
+        compressed: &[u8],
+        key: &VerifierKey,
+    ) -> Result<Option<Self>, ArchiveDefect> {
+        let content = decompress(compressed)?;
+        let signed =
+            SignedArchiveSummary::decode(&*content).map_err(|_| ArchiveDefect::Malformed)?;
+        let is_signed =
+            key.key().verify(&signed_message(&signed.summary), &signed.signature).is_ok();
+        is_signed.then(|| Self::parse(&content)).transpose()
+    }
+
+    /// Decodes a summary after its decompression. The caller must have authenticated `content`,
+    /// also because a short message can decode to a large one.
+    pub fn parse(content: &[u8]) -> Result<Self, ArchiveDefect> {
+        let signed = SignedArchiveSummary::decode(content).map_err(|_| ArchiveDefect::Malformed)?;
+        let summary =
+            ArchiveSummary::decode(&*signed.summary).map_err(|_| ArchiveDefect::Malformed)?;
+        if summary.format != FORMAT {
+            return Err(ArchiveDefect::Format(summary.format));
+        }
+        let file = parse_facts(&summary).ok_or(ArchiveDefect::Malformed)?;
+        let earlier = Link::parse_all(&summary.earlier)?;
+        let extract = summary.extract.unwrap_or_default();
+        let link = Link { sha256: sha256(&[content]), ..describe(&file, &extract) };
+        let counted: u128 = extract.tallies.iter().map(|tally| u128::from(tally.entries)).sum();
+        let is_consistent = counted == u128::from(link.entries.end - link.entries.start)
+            && extract.tallies.iter().all(|it| it.pattern.is_some() && it.repeats <= it.entries)
+            && extract
+                .entries
+                .iter()
+                .all(|it| it.entry.is_some() && link.entries.contains(&it.index))
+            && extract.entries.is_sorted_by(|a, b| a.index < b.index)
+            && earlier.last().is_none_or(|last| last.entries.end <= link.entries.start);
+        is_consistent
+            .then_some(Self { link, earlier, file, extract })
+            .ok_or(ArchiveDefect::FalseSummary)
+    }
+
+    /// The path of the file with the entries.
+    pub fn file_path(&self) -> String {
+        self.file.path(self.link.first_ms)
+    }
+
+    /// The counts, each with the fields that its entries share.
+    pub fn tallies(&self) -> impl Iterator<Item = (&ArchiveTally, &Entry)> {
+        self.extract.tallies.iter().filter_map(|tally| Some((tally, tally.pattern.as_ref()?)))
+    }
+
+    /// The entries that the summary has in full, each with its place in the log.
+    pub fn entries(&self) -> impl Iterator<Item = (&ArchivedEntry, &Entry)> {
+        self.extract.entries.iter().filter_map(|place| Some((place, place.entry.as_ref()?)))
+    }
+}
+
+/// A link without its digest.
+fn describe(file: &FileFacts, extract: &ArchiveExtract) -> Link {
+    let patterns = extract.tallies.iter().flat_map(|tally| &tally.pattern);
+    let actions: BTreeSet<&str> = patterns.map(|pattern| pattern.action.as_str()).collect();
+    Link {
+        entries: file.header.start.size..file.end.size,
+        first_ms: extract.first_ms,
+        last_ms: extract.last_ms,
+        sha256: [0; 32],
+        actions: actions.into_iter().fold(ActionFilter::default(), ActionFilter::with),
+    }
+}
+
+fn parse_facts(summary: &ArchiveSummary) -> Option<FileFacts> {
+    let Ok(Line::Header(header)) = Line::parse(&summary.header) else { return None };
+    let checkpoint = Checkpoint::verify(&summary.checkpoint, &header.audit_key).ok()?;
+    let end = Head::from_parts(checkpoint.size, &checkpoint.head, &summary.frontier).ok()?;
+    let sha256 = summary.file_sha256.as_slice().try_into().ok()?;
+    (end.root() == checkpoint.root && header.start.size < end.size).then(|| FileFacts {
+        header,
+        end,
+        checkpoint: summary.checkpoint.clone(),
+        sha256,
+    })
+}
+
+fn signed_message(summary: &[u8]) -> Vec<u8> {
+    [SIGNATURE_LABEL, &sha256(&[summary])].concat()
+}
+
+fn decompress(compressed: &[u8]) -> Result<Vec<u8>, ArchiveDefect> {
+    let mut content = Vec::new();
+    match MultiGzDecoder::new(compressed).take(FILE_BYTES_MAX).read_to_end(&mut content) {
+        Ok(bytes) if (bytes as u64) < FILE_BYTES_MAX => Ok(content),
+        _ => Err(ArchiveDefect::Compression),
+    }
+}

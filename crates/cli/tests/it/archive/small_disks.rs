@@ -1,0 +1,144 @@
+//! Disks that the log would soon fill.
+
+use std::collections::HashSet;
+use std::fs;
+use std::process::Command;
+
+use conclave_client::RequestId;
+use conclave_faults::Disk;
+use conclave_proto::v1::EncryptRequest;
+use futures::{StreamExt, stream};
+
+use super::site::{ALL, ArchiveSite};
+use crate::faults::full_disks::{flood, leave_mib, wait_for_finding, wait_for_reserve};
+use crate::harness::faults::{self, count};
+use crate::harness::load::client;
+use crate::harness::traffic::{SEGMENT_ENTRIES, encrypt_often};
+use crate::harness::{LONG, run, wait_for};
+
+/// The free space of a new node, beside its reserve and its first files.
+const FREE_MIB: u64 = 224;
+
+fn shrink_disks(site: &mut ArchiveSite) -> Vec<Disk> {
+    let disks = site.cluster.move_to_disks(&ALL);
+    for id in ALL {
+        wait_for_reserve(&site.cluster, id);
+        leave_mib(&site.cluster, id, FREE_MIB);
+    }
+    disks
+}
+
+/// The KiB of the data directory, of the anonymous memory and of the records.
+fn measure(site: &ArchiveSite, id: &str) -> [u64; 3] {
+    let number = |text: &str| text.split_whitespace().next().unwrap().parse().unwrap();
+    // A file may vanish meanwhile, so the exit code does not count.
+    let disk =
+        Command::new("du").arg("-sk").arg(&site.cluster.node(id).data_dir).output().unwrap().stdout;
+    let status = fs::read_to_string(format!("/proc/{}/status", site.cluster.pid(id))).unwrap();
+    let snapshots = fs::read_dir(site.cluster.domain_dir(id).join("snapshot")).unwrap();
+    let records = snapshots.filter_map(|file| Some(file.ok()?.metadata().ok()?.len() >> 10)).max();
+    [
+        number(str::from_utf8(&disk).unwrap()),
+        number(status.split_once("RssAnon:").unwrap().1),
+        records.unwrap_or(0),
+    ]
+}
+
+/// `CONCLAVE_ARCHIVE_DISKS` is the size of the whole log, as a multiple of a disk.
+#[test]
+#[ignore = "long: sustained load"]
+fn small_disks_serve_a_multiple_of_their_capacity_through_killed_leaders_and_backups() {
+    if !faults::ready() {
+        return;
+    }
+    let mut site = ArchiveSite::start_with(3, |_, it| {
+        it.replace("[audit]", "every = '20s'\nkeep = 2\n[audit]")
+    });
+    let _disks = shrink_disks(&mut site);
+    let capacity_mib = FREE_MIB + (measure(&site, "n1")[0] >> 10);
+    let segments = (count("CONCLAVE_ARCHIVE_DISKS", 1) * capacity_mib).div_ceil(16);
+    let context = [("filler".to_owned(), "x".repeat(8_000))];
+    let request = EncryptRequest {
+        key_id: site.key.clone(),
+        plaintext: vec![1],
+        encryption_context: context.into(),
+        ..Default::default()
+    };
+    let mut acknowledged = HashSet::new();
+    let mut samples = Vec::new();
+    for round in 0..segments {
+        let client = site.runtime.block_on(async { client(&site.cluster, round as usize, LONG) });
+        let calls =
+            stream::repeat(request.clone()).take(SEGMENT_ENTRIES as usize).map(move |request| {
+                let id = RequestId::random();
+                let client = client.with_request_id(id.clone());
+                async move { client.encrypt(request).await.map(|_| id.to_string()).unwrap() }
+            });
+        let load = site.runtime.spawn(calls.buffer_unordered(16).collect::<Vec<_>>());
+        // The last third has no restart, which would hide a growth of the memory.
+        if round % 7 == 3 && round < segments * 2 / 3 {
+            let leader = site.cluster.leader();
+            site.cluster.kill(&leader);
+            site.cluster.restart(&leader);
+            site.cluster.unseal_all(&[&leader]);
+        }
+        acknowledged.extend(site.runtime.block_on(load).unwrap());
+        // The clients stay below the archive's rate, which the benchmark measures.
+        site.wait_until_trimmed(site.size().saturating_sub(3 * SEGMENT_ENTRIES));
+        samples.extend(ALL.map(|id| measure(&site, id)));
+    }
+
+    let (early, late) = samples.split_at(samples.len() / 2);
+    for (at, name) in ["disk", "memory", "records"].into_iter().enumerate() {
+        let [early, late] =
+            [early, late].map(|half| half.iter().map(|sample| sample[at]).max().unwrap());
+        eprintln!(
+            "{name}: at most {early} KiB, and then {late}; {segments} segments on {capacity_mib} MiB"
+        );
+        assert!(late <= early * 5 / 4 + 16, "the {name} grew from {early} to {late} KiB");
+    }
+    ALL.iter().for_each(|id| assert!(!site.cluster.log_of(id).contains("released its reserve")));
+    site.wait_until_archived(site.fill_segment());
+    assert!(site.assert_whole()["other_histories"][0].is_null());
+    for path in site.list("entries") {
+        fs::write(site.path("file.gz"), site.get(&path)).unwrap();
+        let ids = run(Command::new("zgrep")
+            .args(["-o", r#""request_id":"[^"]*"#])
+            .arg(site.path("file.gz")));
+        for line in String::from_utf8(ids).unwrap().lines() {
+            acknowledged.remove(line.rsplit('"').next().unwrap());
+        }
+    }
+    assert_eq!(acknowledged.len(), 0);
+    wait_for("a moment without a retention", LONG, || {
+        site.command("backup verify backups", &[]).output().unwrap().status.success().then_some(())
+    });
+}
+
+#[test]
+#[ignore = "long: a further fault"]
+fn a_long_outage_of_the_archive_ends_in_the_reserve_and_the_cluster_resumes_by_itself() {
+    if !faults::ready() {
+        return;
+    }
+    let mut site = ArchiveSite::start(3);
+    let _disks = shrink_disks(&mut site);
+    site.call("key create --alias leaked");
+    site.set_outage(true);
+    wait_for("the refusal", 10 * LONG, || flood(&site.cluster, &site.key).find(" are full"));
+    site.wait_for_problem("shipping-stalled", &site.location);
+    site.call("key disable leaked");
+    let leader = site.cluster.leader();
+    site.cluster.terminate(&leader);
+    site.cluster.restart(&leader);
+    site.cluster.unseal_all(&[&leader]);
+    wait_for_finding(&site.cluster, &leader, "service-restricted");
+    assert_eq!(site.call("audit status")["first"], 0);
+
+    site.set_outage(false);
+    site.wait_until_trimmed(site.size() - 2 * SEGMENT_ENTRIES);
+    ALL.iter().for_each(|id| wait_for_reserve(&site.cluster, id));
+    encrypt_often(&site.cluster, &site.key, &ALL, 3, 3);
+    assert_eq!(site.call("key describe leaked")["state"], "Disabled");
+    site.assert_whole();
+}
