@@ -16,9 +16,18 @@ from integrations.harness.processes import Server, wait_for
 BUCKET = "backups"
 LOCATION = f"s3://{BUCKET}/eu"
 SECTION = f'[backup]\nto = "{LOCATION}"\n'
+ARCHIVE = f"s3://{BUCKET}/archive"
 ENDPOINT = "http://127.0.0.1:8333"
 ACCESS_KEY = "conclave"
 SECRET = "only-for-this-test"
+# The parts of SeaweedFS call each other through sockets with fixed names in /tmp, so two stores would mix their data.
+# Each gets an empty /tmp, without losing the lane's folder and the program, which may be there too.
+WEED = """unshare --mount sh -ec '
+    exec 3<bin/weed
+    mount -t tmpfs tmpfs /tmp
+    mkdir -p "$PWD"
+    mount --no-canonicalize --bind . "$PWD"
+    exec /proc/self/fd/3 "$@"' weed"""
 
 
 class BackupStore:
@@ -42,7 +51,7 @@ class BackupStore:
         flags = "-ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB 256 -volume.max 30"
         # SeaweedFS would make an administrator of the access key in its environment.
         without_key = {"AWS_ACCESS_KEY_ID": None, "AWS_SECRET_ACCESS_KEY": None}
-        self._server = Server("weed", f"weed server -dir objects {flags} -s3 -s3.config s3.json", without_key)
+        self._server = Server("weed", f"{WEED} server -dir objects {flags} -s3 -s3.config s3.json", without_key)
         self._server.wait_until(self._takes_objects, pause_secs=0.5)
 
     def kill(self) -> None:
@@ -59,6 +68,11 @@ class BackupStore:
     def names(self) -> set[str]:
         listed = self.s3.list_objects_v2(Bucket=BUCKET, Prefix="eu/")["Contents"]
         return {item["Key"].removeprefix("eu/") for item in listed}
+
+    def archive_sizes(self, folder: str = "") -> dict[str, int]:
+        """The bytes of each object of the audit archive, by its name in the bucket."""
+        pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket=BUCKET, Prefix=f"archive/{folder}")
+        return {item["Key"]: item["Size"] for page in pages for item in page.get("Contents", [])}
 
     def read(self, name: str) -> bytes:
         return bytes(self.s3.get_object(Bucket=BUCKET, Key=f"eu/{name}")["Body"].read())
@@ -78,6 +92,10 @@ class BackupStore:
         except (BotoCoreError, ClientError):
             return False
         return True
+
+
+def archive_sections(local_gib: float) -> str:
+    return f'{SECTION}[audit]\narchive_to = "{ARCHIVE}"\nlocal_gib = {local_gib}\n'
 
 
 def wait_until_saved(cluster: Cluster) -> None:
