@@ -50,6 +50,7 @@ SQLALCHEMY = "sqlalchemy==2.1.10"
 DEBIAN = {
     "chromium": ["chromium", "fonts-inter", "fonts-dejavu-core"],
     "jarsigner": ["default-jdk-headless"],
+    "java": ["default-jre-headless"],
     "libp11": ["libengine-pkcs11-openssl"],
     "p11tool": ["gnutls-bin"],
     "pkcs11-tool": ["opensc"],
@@ -62,6 +63,8 @@ DEBIAN_FILES = {"libp11": "usr/lib/*/engines-3/pkcs11.so"}
 UNPACKED = {"nginx": ("nginx", "debian")}
 # Programs from PyPI that need a newer Python than the lanes have.
 NEWER_PYTHON = {"pkcs11-check": ("pkcs11-check", "0.2.3")}
+# Groups of pyproject.toml. The program is a link to the folder of the virtual environment.
+PYTHON_GROUPS = {"analysts"}
 
 
 class MissingInstallerError(Exception):
@@ -72,6 +75,9 @@ def install(program: str, folder: Path) -> Path:
     """Returns the path of `program`, and first installs its package below `folder` if necessary."""
     if program in DEBIAN:
         return _install_from_debian(program)
+    if program in PYTHON_GROUPS:
+        command = ["bash", "-ec", '. scripts/lib/tools.sh; python_venv "$0"', program]
+        return Path(subprocess.check_output(command, cwd=REPOSITORY, text=True).strip())
     if program == "terraform":
         return _install_terraform()
     if program == "libconclave_pkcs11.so":
