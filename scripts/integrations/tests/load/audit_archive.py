@@ -1,0 +1,340 @@
+"""Measures the audit archive, on three nodes with SeaweedFS. Takes about 20 minutes, and 6 GB in TMPDIR.
+
+Goes on after a missed limit, and fails at the end. The limits are:
+
+- At half of the highest rate of single Encrypts, the archive lags by at most three segments, and a node has at most
+  two windows. The load pauses whenever it is ahead of that rate, so it comes in bursts of a fraction of a second.
+- With the larger history, a node's disk and memory, a join, a backup and a restore cost at most 1.2 times as much.
+  Both sizes are rounded, so that the newest segment is a quarter full. The three nodes never restart.
+- `audit usage` is at least 20 times as fast as on a second cluster, whose nodes hold the whole log.
+
+A smoke run also needs a release build, and is too small to meet the limits:
+
+    --entries 1,1 --window-gib 0.01 --seconds 5 --backlog 48000 --baseline 1000 --rounds 1 --clients 16
+"""
+
+import argparse
+import json
+import os
+import shutil
+import signal
+import statistics
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from subprocess import Popen
+
+from integrations import sandbox
+from integrations.tests.support.backup_store import ARCHIVE, BUCKET, BackupStore, archive_sections
+
+from lib.harness import processes
+from lib.harness.benchmark import say, two_sizes
+from lib.harness.client import Json
+from lib.harness.growing import GrowingCluster, Node, Row, medians, milliseconds_since, running, wait_until
+from lib.harness.waiting import wait_for
+
+RATIO_MAX = 1.2
+SPEEDUP_MIN = 20
+LAG_SEGMENTS_MAX = 3
+WINDOWS_MAX = 2
+# The part of the intended rate that the steady load must reach.
+PACE_MIN = 0.98
+MIB = 1 << 20
+SEGMENT_BYTES = 16 * MIB
+# With this much in the newest segment, the default window has three full ones, however late the last trim was.
+NEWEST_BYTES = 4 * MIB
+FLAGS = "--snapshot-entries 1000"
+BATCHES = "--clients 4 --batch 1000"
+PEAK_SECS = 5
+POLL_SECS = 0.05
+PACE_SECS = 0.2
+WAIT_SECS_MAX = 600
+# The allocator returns free memory after a second.
+REST_SECS = 3
+
+
+def launch() -> None:
+    parser = argparse.ArgumentParser(
+        prog="scripts/benchmarks/audit-archive", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
+    parser.add_argument("--entries", type=two_sizes, default=[300_000, 3_000_000], metavar="SMALL,LARGE")
+    parser.add_argument("--window-gib", type=float, default=0.06, help="audit.local_gib; SMALL entries must exceed it")
+    parser.add_argument("--clients", type=int, nargs="+", default=[64, 128, 256], help="tried for the highest rate")
+    parser.add_argument("--seconds", type=int, default=600, help="the duration of the steady load")
+    parser.add_argument("--backlog", type=int, default=400_000, help="entries that arrive while the store hangs")
+    parser.add_argument("--baseline", type=int, help="entries of the second cluster; by default, those of the first")
+    parser.add_argument("--rounds", type=int, default=5, help="runs for each median")
+    settings = parser.parse_args()
+    if min(*settings.entries, settings.seconds, settings.backlog, settings.baseline or 1, settings.rounds) < 1:
+        parser.error("all numbers must be positive")
+    sandbox.run_benchmark(__spec__.name, vars(settings), ["weed"])
+
+
+def main() -> None:
+    settings = argparse.Namespace(**json.loads(Path("settings.json").read_text()))
+    binary = Path("bin/conclave").resolve()
+    store = BackupStore()
+    Path("sections.toml").write_text(archive_sections(settings.window_gib))
+    print(f"Three nodes and SeaweedFS on {os.cpu_count()} cores, with a window of {settings.window_gib} GiB.")
+    with running(binary, f"{FLAGS} --node-config sections.toml") as cluster:
+        benchmark = Benchmark(cluster, store, settings)
+        size, usage_ms = benchmark.run()
+    with running(binary, FLAGS) as cluster:
+        benchmark.compare_usage(cluster, size, usage_ms)
+    if benchmark.misses:
+        sys.exit("Beyond the limit: " + "; ".join(benchmark.misses))
+
+
+class Benchmark:
+    def __init__(self, cluster: GrowingCluster, store: BackupStore, settings: argparse.Namespace) -> None:
+        self.cluster = cluster
+        self.store = store
+        self.settings = settings
+        self.window_bytes = settings.window_gib * 1024 * MIB
+        self.misses: list[str] = []
+
+    def run(self) -> tuple[int, float]:
+        """Returns the final size of the log, and the milliseconds of `audit usage`."""
+        self.cluster.json("key create --alias hot")
+        begin_table("the archive", "measured")
+        clients, peak = self.find_peak()
+        # The smaller size is rounded down, and all entries of the larger one are in the archive.
+        segment_entries = SEGMENT_BYTES / self.entry_bytes()
+        small_size = self.fill(int(self.settings.entries[0] / segment_entries - NEWEST_BYTES / SEGMENT_BYTES))
+        self.check("the smaller history exceeds the window", self.cluster.json("audit status")["first"] > 0)
+        small = self.measure_costs()
+        self.keep_pace(clients, peak / 2)
+        self.catch_up()
+        size = self.fill(int(self.settings.entries[1] / segment_entries) + 1)
+        archived = self.cluster.json("audit status")["targets"][0]["acknowledged"]
+        for folder in ("entries/", "summaries/"):
+            stored_bytes = sum(self.store.archive_sizes(folder).values())
+            self.show(f"compressed bytes per entry in `{folder}`", f"{stored_bytes / archived:.2f}")
+
+        large = self.measure_costs()
+        begin_table("cost", f"{small_size:,} entries", f"{size:,} entries", "ratio")
+        for name in small:
+            ratio = large[name] / small[name]
+            self.show(name, small[name], large[name], f"{ratio:.2f}", is_met=ratio <= RATIO_MAX)
+        return size, self.measure_usage()
+
+    def find_peak(self) -> tuple[int, float]:
+        rates = {}
+        for clients in self.settings.clients:
+            result = self.cluster.json(f"bench hot --size 16 --clients {clients} --seconds {PEAK_SECS}")
+            self.check(f"no errors with {clients} clients", not result["errors"])
+            rates[clients] = result["ops_per_second"]
+        best = max(rates, key=rates.__getitem__)
+        self.show(f"highest rate of single Encrypts, with {best} clients, 1/s", rates[best])
+        return best, rates[best]
+
+    def keep_pace(self, clients: int, rate: float) -> None:
+        say(f"sending {rate:,.0f} Encrypts a second for {self.settings.seconds} s")
+        node = self.cluster.nodes[0]
+        lag_max = LAG_SEGMENTS_MAX * SEGMENT_BYTES / self.entry_bytes()
+        first = self.cluster.size()
+        sent = lag = local_bytes = 0
+        with start_load(self.cluster, f"--clients {clients}") as load:
+            began = time.monotonic()
+            while (elapsed := time.monotonic() - began) < self.settings.seconds:
+                load.send_signal(signal.SIGSTOP if sent > rate * (elapsed + PACE_SECS) else signal.SIGCONT)
+                time.sleep(PACE_SECS)
+                lag = max(lag, self.cluster.read_metric(node, "conclave_audit_shipping_lag_entries"))
+                local_bytes = max(local_bytes, self.local_bytes())
+                sent = self.cluster.read_metric(node, "conclave_audit_size_entries") - first
+        self.show(f"steady rate for {elapsed:.0f} s, 1/s", sent / elapsed, is_met=sent / elapsed >= PACE_MIN * rate)
+        self.show("longest lag at that rate, entries", lag, is_met=lag <= lag_max)
+        is_bounded = local_bytes <= WINDOWS_MAX * self.window_bytes
+        self.show("largest log on a node at that rate, MiB", local_bytes / MIB, is_met=is_bounded)
+
+    def catch_up(self) -> None:
+        self.wait_for_archive()
+        before = self.cluster.json("audit status")
+        end = self.position() + self.settings.backlog * self.entry_bytes()
+        with self.store.hanging():
+            self.load_until(BATCHES, end)
+        began = time.monotonic()
+        self.wait_for_archive()
+        seconds = time.monotonic() - began
+        entries = self.cluster.json("audit status")["targets"][0]["acknowledged"] - before["targets"][0]["acknowledged"]
+        self.show(f"archiving and trimming a backlog of {entries:,} entries, 1/s", entries / seconds)
+
+    def fill(self, segments: int) -> int:
+        """Fills at least so many segments and a quarter, and returns the number of entries."""
+        end = segments * SEGMENT_BYTES + NEWEST_BYTES
+        while end - MIB < self.position():
+            end += SEGMENT_BYTES
+        say(f"filling the history to {end / MIB:,.0f} MiB")
+        self.load_until(BATCHES, end - 3 * MIB)
+        self.wait_for_archive()
+        # Single requests push the large batches out of the Raft log, which keeps the entries of three snapshots.
+        self.load_until("--clients 1", end)
+        self.wait_for_archive()
+        return self.cluster.size()
+
+    def load_until(self, flags: str, position: float) -> None:
+        with start_load(self.cluster, flags) as load:
+            processes.wait_while_running(
+                "the load", load, Path("load.log"), lambda: self.position() >= position, WAIT_SECS_MAX, POLL_SECS
+            )
+
+    def wait_for_archive(self) -> None:
+        """Waits until the archive has all full segments, and all nodes have trimmed their logs."""
+        wait_for("a trim", lambda: self.local_bytes() <= self.window_bytes or self.has_one_segment(), WAIT_SECS_MAX)
+        lag_max = (self.position() % SEGMENT_BYTES + SEGMENT_BYTES / 4) / self.entry_bytes()
+        wait_for("the archive", lambda: self.cluster.json("audit status")["targets"][0]["lag"] < lag_max, WAIT_SECS_MAX)
+
+    def measure_costs(self) -> Row:
+        cluster = self.cluster
+        wait_for_index(cluster)
+        time.sleep(REST_SECS)
+        leader = cluster.json("status")["leader"]
+        memory = {node.name: anonymous_mib(node) for node in cluster.nodes}
+        costs = {
+            "data directory, MiB": statistics.median(disk_mib(node, "data/**/*") for node in cluster.nodes),
+            "of that, the audit log and its index, MiB": disk_mib(cluster.nodes[0], "data/domains/*/audit*/*"),
+            "anonymous memory of the leader, MiB": memory.pop(leader),
+            "anonymous memory of a follower, MiB": statistics.median(memory.values()),
+        }
+        say(f"at {cluster.size():,} entries, led by {leader}: {describe(costs)}")
+        return costs | self.repeat(self.back_up_and_restore) | self.repeat(self.join)
+
+    def repeat(self, measure: Callable[[], Row]) -> Row:
+        rows = []
+        for _ in range(self.settings.rounds):
+            rows.append(measure())
+            say(describe(rows[-1]))
+        return medians(rows)
+
+    def back_up_and_restore(self) -> Row:
+        """The repository is empty. The restored node has no archive, so that it adds no second history."""
+        cluster = self.cluster
+        node = cluster.configure_node()
+        location = f"s3://{BUCKET}/{node.name}"
+        began = time.monotonic()
+        cluster.json(f"backup create --to {location}")
+        row = {"a full backup, ms": milliseconds_since(began)}
+        began = time.monotonic()
+        cluster.json(f"backup restore {location} --config {node.config} --yes {cluster.shares}", at=node.api)
+        cluster.start(node)
+        wait_until("a start code", (node.folder / "start-code").exists)
+        cluster.json(f"recover finish --start-code-files {node.folder}/start-code {cluster.shares}", at=node.api)
+        cluster.repeat("encrypt hot", at=node.api)
+        row["a restore, until the node serves, ms"] = milliseconds_since(began)
+        cluster.kill(node)
+        shutil.rmtree(node.folder)
+        return row
+
+    def join(self) -> Row:
+        cluster = self.cluster
+        with cluster.empty_node(archive_sections(self.settings.window_gib)) as node:
+            began = time.monotonic()
+            cluster.json(f"--timeout {WAIT_SECS_MAX} node add {node.name}={node.peer} {cluster.shares}")
+            cluster.repeat("encrypt hot", at=node.api)
+            missing = "conclave_audit_missing_entries"
+            wait_for("the window", lambda: not cluster.read_metric(node, missing), WAIT_SECS_MAX, POLL_SECS)
+            return {"a join, until the node has the whole window, ms": milliseconds_since(began)}
+
+    def measure_usage(self) -> float:
+        flags = f"--audit-archive {ARCHIVE}"
+        runs = [time_usage(self.cluster, flags) for _ in range(self.settings.rounds)]
+        usage_ms = statistics.median(ms for ms, _ in runs)
+        before = self.cluster.size()
+        rows = self.cluster.json(f"audit usage {flags}")["rows"]
+        self.check("usage counts each entry once", before <= count_entries(rows) <= self.cluster.size())
+        self.check("usage of the key counts each Encrypt", runs[0][1] == count_entries(rows, "Encrypt"))
+        begin_table("`audit usage` of one key", "measured")
+        self.show(f"{runs[0][1]:,} Encrypts with the archive, ms", usage_ms)
+        return usage_ms
+
+    def compare_usage(self, baseline: GrowingCluster, size: int, usage_ms: float) -> None:
+        baseline.json("key create --alias hot")
+        baseline.fill(self.settings.baseline or size)
+        wait_for_index(baseline)
+        baseline_ms, encrypts = time_usage(baseline)
+        self.show(f"{encrypts:,} Encrypts on nodes without an archive, one run, ms", baseline_ms)
+        scale = size / baseline.size()
+        speedup = baseline_ms * scale / usage_ms
+        name = f"times as fast, with that run scaled by {scale:.2f} to the same size"
+        self.show(name, f"{speedup:.1f}", is_met=speedup >= SPEEDUP_MIN)
+
+    def position(self) -> int:
+        """The bytes of the whole history, with the trimmed segments."""
+        number, size = max(segment_sizes(self.cluster.nodes[0]).items())
+        return (number - 1) * SEGMENT_BYTES + size
+
+    def entry_bytes(self) -> float:
+        return self.position() / self.cluster.size()
+
+    def local_bytes(self) -> int:
+        return max(sum(segment_sizes(node).values()) for node in self.cluster.nodes)
+
+    def has_one_segment(self) -> bool:
+        return all(len(segment_sizes(node)) == 1 for node in self.cluster.nodes)
+
+    def show(self, name: str, *values: float | str, is_met: bool = True) -> None:
+        print(f"| {name} | {' | '.join(it if isinstance(it, str) else f'{it:,.0f}' for it in values)} |")
+        self.check(name, is_met)
+
+    def check(self, name: str, is_met: bool) -> None:
+        if not is_met:
+            say(f"MISSED: {name}")
+            self.misses.append(name)
+
+
+@contextmanager
+def start_load(cluster: GrowingCluster, flags: str) -> Iterator[Popen[bytes]]:
+    """Encrypts until the end of the block."""
+    command = [cluster.conclave, *f"bench hot --size 16 --seconds {sandbox.LANE_SECS_MAX} {flags}".split()]
+    with open("load.log", "wb") as log, processes.start(command, Path.cwd(), cluster.env, log) as load:
+        yield load
+
+
+def wait_for_index(cluster: GrowingCluster) -> None:
+    wait_for("the index", lambda: not any(map(cluster.index_lag, cluster.nodes)))
+
+
+def time_usage(cluster: GrowingCluster, flags: str = "") -> tuple[float, int]:
+    """Returns the milliseconds, and the number of Encrypts."""
+    began = time.monotonic()
+    rows = cluster.json(f"audit usage hot {flags}")["rows"]
+    return milliseconds_since(began), count_entries(rows, "Encrypt")
+
+
+def count_entries(rows: list[Json], action: str | None = None) -> int:
+    return sum(row["count"] + row["repeats"] for row in rows if action in (None, row["action"]))
+
+
+def stat_files(node: Node, pattern: str) -> dict[Path, os.stat_result]:
+    """Leaves out the files that the node deletes meanwhile."""
+    files = {}
+    for file in node.folder.glob(pattern):
+        with suppress(FileNotFoundError):
+            files[file] = file.stat()
+    return files
+
+
+def segment_sizes(node: Node) -> dict[int, int]:
+    return {int(file.stem, 16): it.st_size for file, it in stat_files(node, "data/domains/*/audit/*.seg").items()}
+
+
+def disk_mib(node: Node, pattern: str) -> float:
+    return sum(it.st_blocks for it in stat_files(node, pattern).values()) * 512 / MIB
+
+
+def anonymous_mib(node: Node) -> float:
+    return int(Path(f"/proc/{node.pid}/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
+
+
+def begin_table(*heads: str) -> None:
+    print(f"\n| {' | '.join(heads)} |\n|---|{'---:|' * (len(heads) - 1)}")
+
+
+def describe(row: Row) -> str:
+    return "; ".join(f"{name}: {value:,.0f}" for name, value in row.items())
+
+
+if __name__ == "__main__":
+    launch()
