@@ -69,7 +69,6 @@ TABLES = {
     "nodes": Tables("measure/nodes"),
     "keys": Tables("measure/keys"),
     "audit-history": Tables("measure/audit-history"),
-    "audit-archive": Tables("measure/audit-archive"),
     "audit-search": Tables("measure/audit-search"),
     "accounts": Tables("measure/accounts"),
     "console": Tables("measure/console"),

@@ -158,7 +158,7 @@ impl HistoryReader {
                     },
                 };
                 if !may_skip {
-                    let advice = if self.verifier.end().is_none() {
+                    let advice = if self.verifier.end().is_none() && lost != link.path() {
                         ". If the oldest files have expired, add --partial"
                     } else {
                         ""

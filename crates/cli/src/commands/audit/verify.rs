@@ -44,6 +44,13 @@ pub(crate) struct VerifyArgs {
     offline: bool,
 }
 
+/// What the archive has, or once had, beside the verified entries.
+struct ArchiveRest {
+    branches: Vec<Branch>,
+    /// A clause for each part of the same history that was not verified.
+    left_out: Vec<String>,
+}
+
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
     let missing = if args.partial { MissingFiles::SkipOldest } else { MissingFiles::Fail };
@@ -80,18 +87,25 @@ async fn verify_archive(
         }
     };
     history.read_archive(&archive, missing, visit).await?;
+    if history.verifier.end().is_none() {
+        return Err(CliError::Unproven(format!(
+            "nothing is left to verify: {}",
+            archive.incomplete()
+        )));
+    }
     let report = history.verifier.finish()?;
-    finder.forget_successor(&report.end);
-    let branches = check_branches(finder, &archive, &report).await?;
-    show(app, &report, &history.approvals, Some(&branches), None)
+    let successor = finder.take_successor(&archive, &report.end).await?;
+    let mut rest = check_rest(finder, &archive, &report).await?;
+    rest.left_out.extend(successor.map(|path| format!("the newest file, {path}, has a valid signature, but its summary is damaged, lost or not yet written")));
+    show(app, &report, &history.approvals, Some(&rest), None)
 }
 
-/// Returns the other histories in the archive. Fails if one of them shows a truncation.
-async fn check_branches(
+/// Fails if another history in the archive shows a truncation.
+async fn check_rest(
     finder: BranchFinder,
     archive: &Archive,
     report: &Report,
-) -> Result<Vec<Branch>, CliError> {
+) -> Result<ArchiveRest, CliError> {
     let branches = finder.finish(archive, report.first).await?;
     match branches.iter().find(|branch| branch.is_signed && !branch.is_explained) {
         Some(Branch { entries, path, .. }) => Err(CliError::Unproven(format!(
@@ -100,7 +114,10 @@ async fn check_branches(
             report.end.size,
             printable(path)
         ))),
-        None => Ok(branches),
+        None => Ok(ArchiveRest {
+            branches,
+            left_out: archive.gaps().into_iter().map(|(_, gap)| gap).collect(),
+        }),
     }
 }
 
@@ -168,8 +185,8 @@ async fn verify_cluster(
             "warning: a recovery has given up the audit entries before {lost}; see its entry RecoverDomain"
         ));
     }
-    let branches = match finder.zip(archive) {
-        Some((finder, archive)) => Some(check_branches(finder, &archive, &report).await?),
+    let rest = match finder.zip(archive) {
+        Some((finder, archive)) => Some(check_rest(finder, &archive, &report).await?),
         None => None,
     };
     node_heads.iter_mut().for_each(|node_head| node_head.ignore_before(report.first));
@@ -187,7 +204,7 @@ async fn verify_cluster(
     }
     hashes.insert(size, report.checkpoint.head);
     let comparison = HeadComparison::new(&node_heads, &hashes);
-    show(app, &report, &approvals, branches.as_deref(), Some((&node_heads, &comparison)))?;
+    show(app, &report, &approvals, rest.as_ref(), Some((&node_heads, &comparison)))?;
     comparison.into_result()
 }
 
@@ -203,7 +220,7 @@ fn show(
     app: &App,
     report: &Report,
     approvals: &ApprovalVerifier,
-    branches: Option<&[Branch]>,
+    rest: Option<&ArchiveRest>,
     online: Option<(&[NodeHead], &HeadComparison)>,
 ) -> Result<(), CliError> {
     let point = &report.checkpoint;
@@ -228,15 +245,25 @@ fn show(
         json["voters"] = json!(comparison.voters);
         json["voters_agreeing"] = json!(comparison.agreeing);
     }
-    if let Some(branches) = branches {
+    if let Some(ArchiveRest { branches, left_out }) = rest {
         let to_json = |it: &Branch| json!({ "first": it.entries.start, "end": it.entries.end, "file": it.path, "signed": it.is_signed });
         json["other_histories"] = branches.iter().map(to_json).collect();
+        json["left_out"] = json!(left_out);
     }
     app.show(&json, |out| {
         writeln!(out, "{report}")?;
-        if let Some(branches) = branches {
+        if let Some(ArchiveRest { branches, left_out }) = rest {
             writeln!(out, "The archive's summaries match these entries.")?;
+            left_out
+                .iter()
+                .try_for_each(|part| writeln!(out, "INCOMPLETE: {}.", printable(part)))?;
             branches.iter().try_for_each(|branch| writeln!(out, "{}", describe_branch(branch)))?;
+        }
+        if online.is_some() && rest.is_none() && report.first > 0 {
+            writeln!(
+                out,
+                "To verify the older entries, pass --audit-archive, or their exports with --in."
+            )?;
         }
         if approvals.signatures > 0 {
             writeln!(out, "Valid signatures of approvers: {}.", approvals.signatures)?;

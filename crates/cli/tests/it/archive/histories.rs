@@ -1,6 +1,8 @@
 //! Joins, restores, truncations and new audit keys.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 use conclave_audit::archive::{HOUR_MS, MemoryArchive};
 use conclave_proto::audit::{Entry, Outcome};
@@ -97,31 +99,38 @@ fn an_idle_domain_archives_each_hour_which_reveals_a_truncation() {
     assert_fails(site.with_archive("audit verify"), 5, "the log is truncated");
 }
 
+fn decryption(time_ms: u64) -> Entry {
+    Entry {
+        time_ms,
+        action: "Decrypt".into(),
+        outcome: Outcome::Success.into(),
+        ..Entry::default()
+    }
+}
+
+/// Writes the archive to `dir`, and returns the command that verifies it.
+fn verify_offline(archive: &MemoryArchive, dir: &Path) -> Command {
+    for (path, content) in &archive.files {
+        fs::create_dir_all(dir.join(path).parent().unwrap()).unwrap();
+        fs::write(dir.join(path), content).unwrap();
+    }
+    let mut command = conclave();
+    command
+        .env("CONCLAVE_AUDIT_KEY", archive.header.audit_key.to_string())
+        .env("CONCLAVE_AUDIT_ARCHIVE", dir)
+        .args(["--output", "json", "audit", "verify", "--offline"]);
+    command
+}
+
 #[test]
 fn a_false_summary_a_removed_summary_and_an_unexplained_branch_fail_offline() {
-    let entry = |time_ms| {
-        [Entry {
-            time_ms,
-            action: "Decrypt".into(),
-            outcome: Outcome::Success.into(),
-            ..Entry::default()
-        }]
-    };
+    let entry = |time_ms| [decryption(time_ms)];
     let verify = |edit: &dyn Fn(&mut MemoryArchive)| {
         let mut archive = MemoryArchive::default();
         archive.append(&entry(1), |_| {});
         edit(&mut archive);
         archive.append(&entry(9), |_| {});
-        let dir = tempfile::tempdir().unwrap();
-        for (path, content) in &archive.files {
-            fs::create_dir_all(dir.path().join(path).parent().unwrap()).unwrap();
-            fs::write(dir.path().join(path), content).unwrap();
-        }
-        let mut command = conclave();
-        command
-            .env("CONCLAVE_AUDIT_KEY", archive.header.audit_key.to_string())
-            .env("CONCLAVE_AUDIT_ARCHIVE", dir.path());
-        json(command.args(["--output", "json", "audit", "verify", "--offline"]))
+        json(&mut verify_offline(&archive, tempfile::tempdir().unwrap().path()))
     };
     assert_eq!(verify(&|_| {}).unwrap()["size"], 2);
     let false_summary =
@@ -138,6 +147,23 @@ fn a_false_summary_a_removed_summary_and_an_unexplained_branch_fail_offline() {
         let error = result.unwrap_err();
         assert!(error.contains(words) && error.contains("VerificationFailed"), "{error}");
     }
+}
+
+#[test]
+fn an_offline_check_names_the_files_that_it_leaves_out() {
+    let mut archive = MemoryArchive::default();
+    for time_ms in [1, 2] {
+        archive.append(&[decryption(time_ms)], |_| {});
+    }
+    archive.files.remove(&archive.links.last().unwrap().path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut verify = verify_offline(&archive, dir.path());
+    let verified = json(&mut verify).unwrap();
+    assert!(verified["left_out"][0].to_string().contains("the newest file"), "{verified}");
+
+    fs::remove_dir_all(dir.path().join("entries")).unwrap();
+    verify.arg("--partial");
+    assert_fails(verify, 5, "nothing is left to verify");
 }
 
 #[test]
@@ -163,6 +189,9 @@ fn exports_continue_across_a_new_audit_key_and_an_old_backup_brings_the_old_key_
     assert_eq!(call("audit verify --in 1.jsonl live.jsonl 2.jsonl")["first"], 0);
     call("audit receipt --index 1 --in 1.jsonl live.jsonl 2.jsonl --out receipt");
     call("backup verify early --history 1.jsonl --history 2.jsonl");
+    let offline = format!("audit verify --offline --audit-key {new_key}");
+    wait_for("a file under the new key", LONG, || json(&mut site.with_archive(&offline)).ok());
+    assert_fails(site.with_archive("audit verify --offline"), 5, "If the key was replaced");
     let found = problems(&doctor(site.cluster.cli(), &["--after", &baseline]).1);
     assert!(
         !found.iter().any(|it| it.contains("other-cluster") || it.contains("history")),

@@ -64,9 +64,30 @@ impl BranchFinder {
         }
     }
 
-    /// Crosses off the file after `end`, which a leader writes before its summary.
-    pub fn forget_successor(&mut self, end: &Head) {
-        self.files.retain(|_, (name, _)| name.hash_before != end.hash);
+    /// Crosses off the file after `end`, which a leader writes before its summary, and returns its
+    /// path. Fails unless the audit key has signed it, or a replaced key would pass for ever.
+    pub async fn take_successor(
+        &mut self,
+        archive: &Archive,
+        end: &Head,
+    ) -> Result<Option<String>, InspectError> {
+        let successors = self.files.values().filter(|(name, _)| name.hash_before == end.hash);
+        let paths = Vec::from_iter(successors.map(|(_, path)| path.clone()));
+        self.files.retain(|_, (_, path)| !paths.contains(path));
+        for path in &paths {
+            let facts = FileFacts::verify(&archive.files.read(path).await?.unwrap_or_default());
+            if facts.is_ok_and(|it| {
+                it.header.start == *end && Checkpoint::verify(&it.checkpoint, &archive.key).is_ok()
+            }) {
+                return Ok(Some(path.clone()));
+            }
+        }
+        paths.first().map_or(Ok(None), |path| {
+            Err(InspectError::Unproven(format!(
+                "the archive goes on after {} entries in {path:?}, which is damaged or not signed with the given audit key. If the key was replaced, get the new one from the share holders",
+                end.size
+            )))
+        })
     }
 
     /// The branches that end after the entry `first`, with which the verified history has begun.

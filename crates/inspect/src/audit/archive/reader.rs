@@ -248,7 +248,7 @@ impl Archive {
         match Summary::open_signed(&stored, &self.key) {
             Ok(Some(summary)) if summary.link.sha256 == named.sha256 => Ok(summary),
             Ok(None) => Err(InspectError::Unproven(format!(
-                "the given audit key has not signed the newest summary in {}. If the key was replaced, get the new one from the share holders",
+                "the given audit key has not signed the newest summary in {}. If the key was replaced, get the new one from the share holders; the leader begins to use it within seconds",
                 self.files
             ))),
             other => Err(self.damage(&path, named, &other.err().unwrap_or(ArchiveDefect::Digest))),
@@ -270,7 +270,7 @@ impl Archive {
             }
         }
         Err(InspectError::Unproven(format!(
-            "{} has no summary that the given audit key has signed; check the key, and give the parent of `summaries`",
+            "{} has no intact summary that the given audit key has signed; check the key, and give the parent of `summaries`",
             self.files
         )))
     }
