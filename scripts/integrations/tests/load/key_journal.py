@@ -2,17 +2,24 @@
 
 The time until a change is saved runs from its audit entry to the entry SaveKeys that confirms its log index, in cluster
 time. Fails if the 99th percentile reaches 2 s, or if Encrypt keeps less than 0.97 of its rate, as the median over
-pairs of neighbouring runs.
+pairs of runs.
+
+The speed of a shared machine varies far more than that from one second to the next. So two clusters with the same
+number of keys take turns of 100 ms, one in each mode, and they swap their modes after half of the pairs.
 """
 
 import argparse
 import json
 import math
 import os
+import random
+import signal
 import statistics
+import subprocess
 import sys
 import time
 from collections import deque
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -21,12 +28,16 @@ from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.tests.support import backup_store
 from integrations.tests.support.backup_store import BackupStore, wait_until_saved
 
+from lib.harness.growing import GrowingCluster, running
+from lib.harness.waiting import wait_for
+
 P99_MS_MAX = 2000
 RATIO_MIN = 0.97
 ENTRIES_MAX = 1_000_000
 # Not a divisor of a second, so that the versions meet every phase of the leader's loop.
 SINGLE_PAUSE_SECS = 0.037
 RUN_SECS = 2
+TURN_SECS = 0.1
 
 
 def launch() -> None:
@@ -46,7 +57,8 @@ def main() -> None:
     clients = f"--clients {settings['clients']}"
     BackupStore()
     cluster = Cluster(sections=backup_store.SECTION)
-    set_mode(cluster, "follow")
+    conclave("backup journal set follow")
+    wait_until_saved(cluster)
 
     keys = []
     for _ in range(settings["single"]):
@@ -72,32 +84,62 @@ def main() -> None:
         if p99 >= P99_MS_MAX:
             misses.append(name)
 
-    rates: dict[str, list[float]] = {"follow": [], "off": []}
-    current = None
-    for number in range(settings["rounds"]):
-        for mode in list(rates)[:: -1 if number % 2 else 1]:
-            if mode != current:
-                set_mode(cluster, mode)
-                current = mode
-                # Not counted, because the leader scrubs the whole snapshot once after the journal is turned on.
-                bench(f"{keys[0]} {clients}")
-            rates[mode].append(bench(f"{keys[0]} {clients}"))
+    for node in cluster.nodes:
+        cluster.kill(node)
+    rates = compare_modes(clients, settings["burst"], settings["rounds"])
     print("\n| mode | Encrypts/s, median | slowest run | fastest run |\n|---|---:|---:|---:|")
     for mode, runs in rates.items():
         print(f"| {mode} | {statistics.median(runs):,.0f} | {min(runs):,.0f} | {max(runs):,.0f} |")
-    ratio = statistics.median(on / off for on, off in zip(rates["follow"], rates["off"], strict=True))
-    print(f"\nfollow against off: {ratio:.2f}")
+    low, ratio, high = statistics.quantiles(on / off for on, off in zip(rates["follow"], rates["off"], strict=True))
+    print(f"\nfollow against off: {ratio:.3f}, with the quartiles {low:.3f} and {high:.3f}")
     if ratio < RATIO_MIN:
         misses.append("the rate of Encrypt")
     if misses:
         sys.exit("Beyond the limit: " + "; ".join(misses))
 
 
-def set_mode(cluster: Cluster, mode: str) -> None:
-    """Turning the journal on causes a backup, which must not run beside a measurement."""
-    conclave(f"backup journal set {mode}")
-    if mode != "off":
-        wait_until_saved(cluster)
+def compare_modes(clients: str, keys: int, rounds: int) -> dict[str, list[float]]:
+    """The rates of Encrypt in each mode. They are halved, because each cluster runs for half of the time."""
+    rates: dict[str, list[float]] = {"follow": [], "off": []}
+    with ExitStack() as stack:
+        pair = []
+        for name in ("one", "other"):
+            Path(f"{name}.toml").write_text(f'[backup]\nto = "{backup_store.LOCATION}-{name}"\n')
+            cluster = stack.enter_context(running(Path("bin/conclave").resolve(), f"--node-config {name}.toml"))
+            cluster.json("key create --alias hot")
+            while cluster.size() < keys:
+                cluster.json(f"bench --op create-key {clients} --seconds 1")
+            pair.append(cluster)
+        for half in (rounds // 2, rounds - rounds // 2):
+            pair.reverse()
+            pair[0].json("backup journal set follow")
+            pair[1].json("backup journal set off")
+            wait_for("the first backup", lambda: pair[0].json("backup journal status")["all_saved"], 120)
+            for _ in range(half):
+                for mode, rate in zip(rates, encrypt_in_turns(pair, clients), strict=True):
+                    rates[mode].append(rate)
+    return rates
+
+
+def encrypt_in_turns(pair: list[GrowingCluster], clients: str) -> list[float]:
+    def signal_all(pids: list[int], number: int) -> None:
+        for pid in pids:
+            os.kill(pid, number)
+
+    line = f"bench hot {clients} --seconds {2 * RUN_SECS} --output json".split()
+    loads = [subprocess.Popen([it.conclave, *line], env=it.env, stdout=subprocess.PIPE) for it in pair]
+    turns = random.sample([[node.pid for node in cluster.nodes] for cluster in pair], 2)
+    try:
+        while any(load.poll() is None for load in loads):
+            turns.reverse()
+            signal_all(turns[0], signal.SIGSTOP)
+            signal_all(turns[1], signal.SIGCONT)
+            time.sleep(TURN_SECS)
+    finally:
+        signal_all(turns[0], signal.SIGCONT)
+    results = [json.loads(load.communicate()[0]) for load in loads]
+    assert not any(result["errors"] for result in results), results
+    return [result["ops_per_second"] for result in results]
 
 
 def bench(arguments: str) -> float:
