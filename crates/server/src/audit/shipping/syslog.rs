@@ -9,28 +9,19 @@
 //! is late as well, but not for a small batch. So a late reply counts only if the end of the batch,
 //! sent again, gets a prompt reply. After a failure, batches are so small that the end is the whole.
 
-mod receiver_trust;
-
 use std::io::{self, ErrorKind};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_audit::Utc;
-use conclave_input::read_pem;
 use conclave_neighbour::Neighbour;
-use conclave_pki::parse_certified_key;
+use conclave_pki::load_foreign_server_tls;
 use conclave_transport::{Resolver, TcpConnection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::crypto::aws_lc_rs;
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::sign::SingleCertAndKey;
 
-use self::receiver_trust::ReceiverTrust;
 use crate::audit::shipping::batch::BATCH_BYTES_MAX;
 use crate::config::audit::SyslogSettings;
 
@@ -144,30 +135,8 @@ fn small_end(events: &[(u64, String)]) -> &[(u64, String)] {
 
 /// Reads the files for each connection, so that renewed certificates need no restart.
 fn load_tls(settings: &SyslogSettings) -> io::Result<ClientConfig> {
-    let trust = ReceiverTrust::new(read_certificates(&settings.ca)?);
-    let trust = trust.map_err(|error| unusable(&settings.ca, error))?;
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(trust));
-    let Some((cert, key)) = &settings.identity else { return Ok(builder.with_no_client_auth()) };
-    let chain = read_pem(cert).map_err(io::Error::other)?;
-    let private = read_pem(key).map_err(io::Error::other)?;
-    let own = parse_certified_key(chain.as_bytes(), private.as_bytes()).map_err(|error| {
-        io::Error::other(format!("{} and {}: {error}", cert.display(), key.display()))
-    })?;
-    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
-}
-
-fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let text = read_pem(path).map_err(io::Error::other)?;
-    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    certificates.map_err(|error| unusable(path, error))
-}
-
-fn unusable(path: &Path, error: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("{}: {error}", path.display()))
+    let identity = settings.identity.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
+    load_foreign_server_tls(&settings.ca, identity)
 }
 
 #[cfg(test)]

@@ -1,29 +1,67 @@
-//! The check of a syslog receiver's certificate.
+//! The TLS for a server of other software, such as a syslog receiver or a KMIP server.
 //!
-//! RFC 5425, section 4.2.1, lets a sender trust a single self-signed certificate. OpenSSL marks such
-//! a certificate as a CA and gives it no host name, so path validation alone refuses the receiver.
+//! Such a server often has a single self-signed certificate (see RFC 5425, section 4.2.1). OpenSSL
+//! marks that as a CA and gives it no host name, so path validation alone would refuse it.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+use conclave_input::read_pem;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::aws_lc_rs;
+use rustls::sign::SingleCertAndKey;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
-use tokio_rustls::rustls::crypto::aws_lc_rs;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use crate::material::parse_certified_key;
+
+/// Trusts the certificates in `ca`. `identity` has the client's certificate and its private key.
+///
+/// # Errors
+/// If a file is unreadable or malformed.
+pub fn load_foreign_server_tls(
+    ca: &Path,
+    identity: Option<(&Path, &Path)>,
+) -> io::Result<ClientConfig> {
+    let trust = ServerTrust::new(read_certificates(ca)?).map_err(|error| unusable(ca, error))?;
+    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(trust));
+    let Some((cert, key)) = identity else { return Ok(builder.with_no_client_auth()) };
+    let chain = read_pem(cert).map_err(io::Error::other)?;
+    let private = read_pem(key).map_err(io::Error::other)?;
+    let own = parse_certified_key(chain.as_bytes(), private.as_bytes()).map_err(|error| {
+        io::Error::other(format!("{} and {}: {error}", cert.display(), key.display()))
+    })?;
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
+}
+
+fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    let text = read_pem(path).map_err(io::Error::other)?;
+    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    certificates.map_err(|error| unusable(path, error))
+}
+
+fn unusable(path: &Path, error: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!("{}: {error}", path.display()))
+}
 
 /// Accepts a certificate that a trusted CA has issued for the host, or a trusted certificate itself.
 #[derive(Debug)]
-pub(super) struct ReceiverTrust {
+struct ServerTrust {
     trusted: Vec<CertificateDer<'static>>,
     paths: Arc<WebPkiServerVerifier>,
 }
 
-impl ReceiverTrust {
-    pub(super) fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+impl ServerTrust {
+    fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
         let provider = Arc::new(aws_lc_rs::default_provider());
@@ -32,7 +70,7 @@ impl ReceiverTrust {
     }
 }
 
-impl ServerCertVerifier for ReceiverTrust {
+impl ServerCertVerifier for ServerTrust {
     fn verify_server_cert(
         &self,
         presented: &CertificateDer<'_>,
@@ -99,7 +137,7 @@ mod tests {
     }
 
     fn accepts(trusted: &CertificateDer<'static>, presented: &CertificateDer<'_>) -> bool {
-        let trust = ReceiverTrust::new(vec![trusted.clone()]).unwrap();
+        let trust = ServerTrust::new(vec![trusted.clone()]).unwrap();
         let host = "siem".try_into().unwrap();
         trust.verify_server_cert(presented, &[], &host, &[], UnixTime::now()).is_ok()
     }
