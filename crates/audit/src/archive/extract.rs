@@ -145,6 +145,10 @@ impl Extractor {
         }
         self.next = index.saturating_add(1);
         if let Some(fingerprint) = self.detector.fingerprint(&next.entry) {
+            // A ring touches all its memory, so doubling it would waste up to 30 MB on the leader.
+            if self.requests.len() == self.requests.capacity() {
+                self.requests.reserve_exact(self.requests.len() / 16 + 64);
+            }
             self.requests.push_back(Request {
                 index,
                 time_ms: next.data.time_ms,
@@ -157,6 +161,7 @@ impl Extractor {
     fn forget_old_requests(&mut self, now_ms: u64) {
         let old = self.requests.partition_point(|it| it.time_ms < now_ms.saturating_sub(WINDOW_MS));
         self.requests.drain(..old.max(self.requests.len().saturating_sub(REQUESTS_MAX)));
+        self.requests.shrink_to(2 * self.requests.len());
     }
 }
 
