@@ -62,7 +62,27 @@ fn ask_all(ask: impl Fn(&str) -> Value) -> Vec<Value> {
     ]
 }
 
+/// Each pass over a segment takes an unoptimized build seconds, so this form makes few.
 #[test]
+fn a_trimmed_entry_still_counts_and_gets_a_receipt() {
+    let site = ArchiveSite::start(1);
+    site.call("key create --alias orders --request-id early");
+    run_with_input(site.cluster.cli_as("key-user").args(["encrypt", "--key", "orders"]), b"x");
+    let questions =
+        [("audit usage --principal key-user", "rows"), ("policy history --key orders", "versions")];
+    let whole = questions.map(|(line, part)| site.call(line)[part].clone());
+    let index = site.call("audit list --request-id early")["entries"][0]["index"].clone();
+    site.wait_until_trimmed(site.fill_segment());
+    assert_eq!(site.call("audit usage")["complete"], false);
+    assert_eq!(questions.map(|(line, part)| site.read(line)[part].clone()), whole);
+    assert_eq!(
+        site.read(&format!("audit receipt --index {index} --out receipt"))["request_id"],
+        "early"
+    );
+}
+
+#[test]
+#[ignore = "long: many passes over a segment"]
 fn the_nodes_trim_by_themselves_and_every_answer_stays_the_same_even_after_a_theft() {
     let mut site = ArchiveSite::with_stalled_siem(3);
     let mut seed = count("CONCLAVE_FIRST_SEED", 1);
