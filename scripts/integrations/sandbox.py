@@ -18,6 +18,7 @@ from pathlib import Path
 from integrations import counterparts
 
 LANE_SECS_MAX = 1800
+BENCHMARK_SECS_MAX = 2 * 60 * 60
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SIOCSIFFLAGS = 0x8914
 IFF_UP = 1
@@ -41,7 +42,9 @@ def find_unshare_command() -> list[str] | None:
     return command if subprocess.run([*command, "true"], capture_output=True, check=False).returncode == 0 else None
 
 
-def run(unshare: list[str], module: str, folder: Path, programs: dict[str, Path]) -> None:
+def run(
+    unshare: list[str], module: str, folder: Path, programs: dict[str, Path], secs_max: int = LANE_SECS_MAX
+) -> None:
     """Calls the function `main` of `module` in `folder`, with `programs` on the PATH."""
     (folder / "bin").mkdir()
     for name, program in programs.items():
@@ -54,7 +57,7 @@ def run(unshare: list[str], module: str, folder: Path, programs: dict[str, Path]
         "PYTHONPYCACHEPREFIX": os.environ["PYTHONPYCACHEPREFIX"],
     }
     command = [*unshare, sys.executable, "-Pu", "-m", __name__, module]
-    subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, timeout=LANE_SECS_MAX, check=True)
+    subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, timeout=secs_max, check=True)
 
 
 def run_benchmark(module: str, settings: dict[str, object], needs: Sequence[str] = ()) -> None:
@@ -65,7 +68,7 @@ def run_benchmark(module: str, settings: dict[str, object], needs: Sequence[str]
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
         Path(folder, "settings.json").write_text(json.dumps(settings))
         try:
-            run(unshare, module, Path(folder), programs)
+            run(unshare, module, Path(folder), programs, BENCHMARK_SECS_MAX)
         except subprocess.CalledProcessError as error:
             sys.exit(error.returncode)
 

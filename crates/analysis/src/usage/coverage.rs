@@ -44,7 +44,7 @@ impl Coverage {
         if entries.start > self.next_index {
             let (first, last, time) = (self.next_index, entries.start - 1, utc(first_ms));
             let gap = format!(
-                "the entries {first} to {last}, before {time}, are archived or missing, and were not read"
+                "the entries {first} to {last}, before {time}, are archived or missing, and were not read; --audit-archive adds an archive"
             );
             self.gaps.push((first_ms, gap));
         }

@@ -1,4 +1,4 @@
-"""Measures the audit archive, on three nodes with SeaweedFS. Takes about 20 minutes, and 6 GB in TMPDIR.
+"""Measures the audit archive, on three nodes with SeaweedFS. Takes about 40 minutes, and 6 GB in TMPDIR.
 
 Goes on after a missed limit, and fails at the end. The limits are:
 

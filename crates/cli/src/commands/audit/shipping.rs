@@ -123,7 +123,7 @@ fn caveat(cursor: &AuditCursor, node: &str) -> Option<String> {
             "{target}: syslog cannot confirm that events are stored; check with `conclave audit gaps`. {archiving}"
         )),
         "archive" => Some(format!(
-            "{target}: the archive gets a file for each 16 MiB of the log and each hour, so a lag of that size is normal."
+            "{target}: the archive gets a file for each 16 MiB of the log and each hour, so it always lags. `conclave doctor` tells whether it has stalled."
         )),
         "" => Some(format!(
             "{target}: not in the configuration of {node}. Add the target there, or give `conclave audit archive` the flag --forget-target {target}."
