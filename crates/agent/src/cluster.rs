@@ -167,6 +167,7 @@ macro_rules! operations {
 operations! {
     Encrypt encrypt EncryptRequest EncryptResponse;
     Decrypt decrypt DecryptRequest DecryptResponse;
+    DeriveSharedSecret derive_shared_secret DeriveSharedSecretRequest DeriveSharedSecretResponse;
     ReEncrypt re_encrypt ReEncryptRequest ReEncryptResponse;
     GenerateDataKey generate_data_key GenerateDataKeyRequest GenerateDataKeyResponse;
     GenerateDataKeyWithoutPlaintext generate_data_key_without_plaintext GenerateDataKeyWithoutPlaintextRequest GenerateDataKeyWithoutPlaintextResponse;

@@ -69,6 +69,11 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
+    pub(crate) fn read_text(&mut self, len_max: usize) -> Result<String, WireError> {
+        let text = str::from_utf8(self.read_bytes(len_max)?);
+        Ok(text.map_err(|_| WireError::Malformed)?.to_owned())
+    }
+
     pub(crate) fn read_list<T>(
         &mut self,
         len_max: usize,

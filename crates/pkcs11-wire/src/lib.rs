@@ -6,14 +6,18 @@
 //! the order of their declaration.
 //!
 //! A program keeps its library loaded while the agent is upgraded. So a changed layout needs a new
-//! version, and the agent must go on answering the old one.
+//! variant or version, and the agent must go on answering the old one.
 
 mod codec;
+mod digest_info;
+mod key;
 mod message;
-mod token;
+mod slot;
 
 pub use codec::{HEADER_BYTES, WireError};
-pub use message::{DATA_BYTES_MAX, Request, Response};
-pub use token::{
-    Attribute, LABEL_BYTES_MAX, Mechanism, OBJECTS_MAX, Object, TOKENS_MAX, Token, TokenName, Value,
+pub use digest_info::digest_info_prefix;
+pub use key::{
+    Attribute, KEYS_MAX, Key, KeyName, LABEL_BYTES_MAX, Mechanism, OBJECTS_MAX, Object, Value,
 };
+pub use message::{DATA_BYTES_MAX, Request, Response};
+pub use slot::Slot;

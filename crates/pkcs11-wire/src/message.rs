@@ -1,36 +1,41 @@
-//! The two requests, and their responses.
+//! The requests, and their responses.
 
 use cryptoki_sys::{CK_RV, CK_ULONG, CKR_OK};
 use zeroize::Zeroizing;
 
 use crate::codec::{HEADER_BYTES, Reader, WireError, Writer, parse_header};
-use crate::token::{Mechanism, TOKENS_MAX, Token, TokenName};
+use crate::key::{KEYS_MAX, Key, KeyName, Mechanism};
+use crate::slot::Slot;
 
 /// The limit on the input and the output of an operation. Sign takes no longer message.
 pub const DATA_BYTES_MAX: usize = 4096;
 const REQUEST_BYTES_MAX: usize = 8 * 1024;
-/// Leaves 128 KiB for each token.
+/// Leaves 128 KiB for each key.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-const DESCRIBE: CK_ULONG = 1;
+const DESCRIBE_KEYS: CK_ULONG = 1;
 const PERFORM: CK_ULONG = 2;
+const DESCRIBE_SLOTS: CK_ULONG = 3;
 
-const TOKENS: CK_ULONG = 1;
+const KEYS: CK_ULONG = 1;
 const OUTPUT: CK_ULONG = 2;
 const FAILURE: CK_ULONG = 3;
+const SLOTS: CK_ULONG = 4;
 
 /// A message from the library.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Asks for [`Response::Tokens`]. Reaches no node.
-    Describe,
-    /// Signs or decrypts, as one operation of the cluster.
+    /// Asks for [`Response::Keys`], the only description that 0.4 knows. Reaches no node.
+    DescribeKeys,
+    /// Asks for [`Response::Slots`]. Reaches no node.
+    DescribeSlots,
+    /// Signs, decrypts or derives, as one operation of the cluster.
     Perform {
         /// As the library has seen it in a description.
-        token: TokenName,
-        /// One of the token's mechanisms.
+        key: KeyName,
+        /// One of the key's mechanisms.
         mechanism: Mechanism,
-        /// The input of `C_Sign` or `C_Decrypt`.
+        /// The input of `C_Sign` or `C_Decrypt`, or the other party's point in ECDH.
         data: Vec<u8>,
     },
 }
@@ -38,9 +43,11 @@ pub enum Request {
 /// A message from the agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// All tokens, in the order of the agent's flags.
-    Tokens(Vec<Token>),
-    /// A signature or a plaintext.
+    /// The loaded keys that sign or decrypt. The library shows each as a token.
+    Keys(Vec<Key>),
+    /// All slots, in the order of the agent's flags.
+    Slots(Vec<Slot>),
+    /// A signature, a plaintext or a shared secret.
     Output(Zeroizing<Vec<u8>>),
     /// The result for the program; never `CKR_OK`.
     Failure(CK_RV),
@@ -61,10 +68,11 @@ impl Request {
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         match self {
-            Self::Describe => writer.put_number(DESCRIBE),
-            Self::Perform { token, mechanism, data } => {
+            Self::DescribeKeys => writer.put_number(DESCRIBE_KEYS),
+            Self::DescribeSlots => writer.put_number(DESCRIBE_SLOTS),
+            Self::Perform { key, mechanism, data } => {
                 writer.put_number(PERFORM);
-                token.write(&mut writer);
+                key.write(&mut writer);
                 mechanism.write(&mut writer);
                 writer.put_bytes(data);
             }
@@ -74,9 +82,10 @@ impl Request {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         match reader.read_number()? {
-            DESCRIBE => Ok(Self::Describe),
+            DESCRIBE_KEYS => Ok(Self::DescribeKeys),
+            DESCRIBE_SLOTS => Ok(Self::DescribeSlots),
             PERFORM => Ok(Self::Perform {
-                token: TokenName::read(reader)?,
+                key: KeyName::read(reader)?,
                 mechanism: Mechanism::read(reader)?,
                 data: reader.read_bytes(DATA_BYTES_MAX)?.to_vec(),
             }),
@@ -100,9 +109,13 @@ impl Response {
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         match self {
-            Self::Tokens(tokens) => {
-                writer.put_number(TOKENS);
-                writer.put_list(tokens, Token::write);
+            Self::Keys(keys) => {
+                writer.put_number(KEYS);
+                writer.put_list(keys, Key::write);
+            }
+            Self::Slots(slots) => {
+                writer.put_number(SLOTS);
+                writer.put_list(slots, Slot::write);
             }
             Self::Output(bytes) => {
                 writer.put_number(OUTPUT);
@@ -118,7 +131,8 @@ impl Response {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         match reader.read_number()? {
-            TOKENS => Ok(Self::Tokens(reader.read_list(TOKENS_MAX, Token::read)?)),
+            KEYS => Ok(Self::Keys(reader.read_list(KEYS_MAX, Key::read)?)),
+            SLOTS => Ok(Self::Slots(reader.read_list(KEYS_MAX, Slot::read)?)),
             OUTPUT => Ok(Self::Output(Zeroizing::new(reader.read_bytes(DATA_BYTES_MAX)?.to_vec()))),
             FAILURE => match reader.read_number()? {
                 // The program would take its own unwritten buffer for the result.

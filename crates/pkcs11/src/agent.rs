@@ -5,22 +5,26 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use conclave_pkcs11_wire::{HEADER_BYTES, Request, Response, Token};
+use conclave_pkcs11_wire::{HEADER_BYTES, Request, Response, Slot};
 use cryptoki_sys::{CK_RV, CKR_DEVICE_ERROR};
 use socket2::{Domain, SockAddr, Socket, Type};
 use zeroize::Zeroizing;
 
-/// The agent answers from memory.
-const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Outlasts the agent's default timeout, within which it waits for an election and tries other nodes.
 const PERFORM_TIMEOUT: Duration = Duration::from_secs(35);
 /// To the kernel, a timeout of zero means none.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// `None` if no agent answers.
-pub(crate) fn describe(socket: &Path) -> Option<Vec<Token>> {
-    match exchange(socket, &Request::Describe, DESCRIBE_TIMEOUT) {
-        Ok(Response::Tokens(tokens)) => Some(tokens),
+pub(crate) fn describe(socket: &Path, timeout: Duration) -> Option<Vec<Slot>> {
+    let mut response = exchange(socket, &Request::DescribeSlots, timeout);
+    // An agent of 0.4 refuses that request.
+    if matches!(response, Ok(Response::Failure(_))) {
+        response = exchange(socket, &Request::DescribeKeys, timeout);
+    }
+    match response {
+        Ok(Response::Slots(slots)) => Some(slots),
+        Ok(Response::Keys(keys)) => Some(keys.into_iter().map(Slot::of_key).collect()),
         Ok(Response::Output(_) | Response::Failure(_)) | Err(_) => None,
     }
 }
@@ -30,7 +34,7 @@ pub(crate) fn perform(socket: &Path, request: &Request) -> Result<Zeroizing<Vec<
     match exchange(socket, request, PERFORM_TIMEOUT) {
         Ok(Response::Output(bytes)) => Ok(bytes),
         Ok(Response::Failure(code)) => Err(code),
-        Ok(Response::Tokens(_)) | Err(_) => Err(CKR_DEVICE_ERROR),
+        Ok(Response::Keys(_) | Response::Slots(_)) | Err(_) => Err(CKR_DEVICE_ERROR),
     }
 }
 
@@ -109,7 +113,8 @@ mod tests {
         listener.listen(0).unwrap();
         // The first call waits for the response and fills the backlog. The others wait in `connect`.
         for _ in 0..3 {
-            let error = exchange(&path, &Request::Describe, Duration::from_millis(20)).unwrap_err();
+            let error =
+                exchange(&path, &Request::DescribeKeys, Duration::from_millis(20)).unwrap_err();
             assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
         }
     }

@@ -1,11 +1,13 @@
 //! What the library says about itself, its slots, tokens and mechanisms.
 
-use conclave_pkcs11_wire::Token;
+use conclave_pkcs11_wire::Key;
 use cryptoki_sys::{
     CK_INFO, CK_MECHANISM_INFO, CK_MECHANISM_TYPE, CK_RV, CK_SLOT_INFO, CK_TOKEN_INFO, CK_ULONG,
     CK_UNAVAILABLE_INFORMATION, CK_VERSION, CKF_REMOVABLE_DEVICE, CKF_TOKEN_INITIALIZED,
     CKF_TOKEN_PRESENT, CKF_USER_PIN_INITIALIZED, CKF_WRITE_PROTECTED, CKR_MECHANISM_INVALID,
 };
+
+use crate::slots::Token;
 
 pub(crate) const CRYPTOKI_VERSION: CK_VERSION = CK_VERSION { major: 2, minor: 40 };
 /// The limit for all tokens together. It stops a host that never closes a session.
@@ -32,7 +34,7 @@ pub(crate) fn describe_library() -> CK_INFO {
 
 pub(crate) fn describe_slot(token: &Token, is_present: bool) -> CK_SLOT_INFO {
     CK_SLOT_INFO {
-        slotDescription: pad(&format!("Conclave key {}", token.name.label)),
+        slotDescription: pad(&format!("Conclave key {}", token.label)),
         manufacturerID: pad(MANUFACTURER),
         flags: CKF_REMOVABLE_DEVICE | if is_present { CKF_TOKEN_PRESENT } else { 0 },
         hardwareVersion: library_version(),
@@ -42,9 +44,9 @@ pub(crate) fn describe_slot(token: &Token, is_present: bool) -> CK_SLOT_INFO {
 
 /// The token requires no login, because the mode of the agent's socket decides who may call.
 pub(crate) fn describe_token(token: &Token, sessions: &SessionCounts) -> CK_TOKEN_INFO {
-    let serial = token.name.id.first_chunk().copied().map_or(0, u64::from_be_bytes);
+    let serial = u64::from_be_bytes(token.serial);
     CK_TOKEN_INFO {
-        label: pad(&token.name.label),
+        label: pad(&token.label),
         manufacturerID: pad(MANUFACTURER),
         model: pad("agent"),
         serialNumber: pad(&format!("{serial:016x}")),
@@ -65,27 +67,31 @@ pub(crate) fn describe_token(token: &Token, sessions: &SessionCounts) -> CK_TOKE
     }
 }
 
-pub(crate) fn list_mechanisms(token: &Token) -> Vec<CK_MECHANISM_TYPE> {
-    let mut kinds: Vec<_> = token.mechanisms.iter().map(|mechanism| mechanism.kind).collect();
+pub(crate) fn list_mechanisms(keys: &[&Key]) -> Vec<CK_MECHANISM_TYPE> {
+    let mechanisms = keys.iter().flat_map(|key| &key.mechanisms);
+    let mut kinds: Vec<_> = mechanisms.map(|mechanism| mechanism.kind).collect();
     kinds.sort_unstable();
     kinds.dedup();
     kinds
 }
 
 pub(crate) fn describe_mechanism(
-    token: &Token,
+    keys: &[&Key],
     kind: CK_MECHANISM_TYPE,
 ) -> Result<CK_MECHANISM_INFO, CK_RV> {
-    if list_mechanisms(token).contains(&kind) {
-        return Ok(CK_MECHANISM_INFO {
-            ulMinKeySize: token.key_bits,
-            ulMaxKeySize: token.key_bits,
-            flags: token.mechanism_flags,
-        });
+    let mut info = CK_MECHANISM_INFO { ulMinKeySize: CK_ULONG::MAX, ulMaxKeySize: 0, flags: 0 };
+    for key in keys.iter().filter(|key| key.has_mechanism(kind)) {
+        info.ulMinKeySize = info.ulMinKeySize.min(key.key_bits);
+        info.ulMaxKeySize = info.ulMaxKeySize.max(key.key_bits);
+        info.flags |= key.mechanism_flags;
+    }
+    if info.flags != 0 {
+        return Ok(info);
     }
     // Java refuses PSS with a hash function that the token does not know, although it computes the
     // hash itself. So such a function is known, but it is not listed and has no capability.
-    if kind != 0 && token.mechanisms.iter().any(|mechanism| mechanism.hash == kind) {
+    let mut mechanisms = keys.iter().flat_map(|key| &key.mechanisms);
+    if kind != 0 && mechanisms.any(|mechanism| mechanism.hash == kind) {
         return Ok(CK_MECHANISM_INFO { ulMinKeySize: 0, ulMaxKeySize: 0, flags: 0 });
     }
     Err(CKR_MECHANISM_INVALID)

@@ -1,47 +1,48 @@
-//! The slots and sessions of an initialized library. Does no I/O.
+//! The sessions of an initialized library. Does no I/O.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
-use conclave_pkcs11_wire::{OBJECTS_MAX, Object, Token, Value};
-use cryptoki_sys::{
-    CK_FLAGS, CK_OBJECT_HANDLE, CK_RV, CK_SESSION_HANDLE, CK_SESSION_INFO, CK_SLOT_ID,
-    CK_SLOT_INFO, CK_TOKEN_INFO, CK_ULONG, CK_USER_TYPE, CKA_CLASS, CKF_RW_SESSION,
-    CKF_SERIAL_SESSION, CKO_PRIVATE_KEY, CKR_KEY_FUNCTION_NOT_PERMITTED, CKR_KEY_HANDLE_INVALID,
-    CKR_MECHANISM_INVALID, CKR_MECHANISM_PARAM_INVALID, CKR_OBJECT_HANDLE_INVALID,
-    CKR_OPERATION_ACTIVE, CKR_OPERATION_NOT_INITIALIZED, CKR_SESSION_COUNT,
-    CKR_SESSION_HANDLE_INVALID, CKR_SESSION_PARALLEL_NOT_SUPPORTED, CKR_SLOT_ID_INVALID,
-    CKR_TOKEN_NOT_PRESENT, CKR_USER_ALREADY_LOGGED_IN, CKR_USER_NOT_LOGGED_IN,
-    CKR_USER_TYPE_INVALID, CKS_RO_PUBLIC_SESSION, CKS_RO_USER_FUNCTIONS, CKS_RW_PUBLIC_SESSION,
-    CKS_RW_USER_FUNCTIONS, CKU_CONTEXT_SPECIFIC, CKU_USER,
-};
+use conclave_pkcs11_wire::{Object, Value};
+use cryptoki_sys::*;
 
+use crate::derived_key::DerivedKey;
 use crate::info::{self, SESSIONS_MAX, SessionCounts};
 use crate::operation::{Function, Operation, RequestedMechanism};
-use crate::search::{Criterion, meets_criteria};
+use crate::search::{TemplateEntry, meets_criteria};
+use crate::slots::Slots;
+
+/// Stops a host that never destroys a shared secret.
+const DERIVED_KEYS_MAX: usize = 16_384;
+/// The handles of derived keys follow this one, far above those of the tokens' objects.
+const DERIVED_HANDLES_START: CK_OBJECT_HANDLE = 1 << 30;
 
 pub(crate) struct Module {
     pub(crate) socket: Arc<Path>,
     /// The process that has called `C_Initialize`.
     pub(crate) process_id: u32,
-    /// A slot's id is its index. No slot is removed or given to another key, so a handle always
-    /// means the key that the host has seen.
-    slots: Vec<Slot>,
+    pub(crate) slots: Slots,
+    /// When the library last asked the agent for its slots.
+    pub(crate) last_inquiry: Option<Instant>,
+    /// Changes only what `C_GetSessionInfo` reports.
+    logins: BTreeSet<CK_SLOT_ID>,
     sessions: BTreeMap<CK_SESSION_HANDLE, Session>,
     last_session: CK_SESSION_HANDLE,
+    derived: BTreeMap<CK_OBJECT_HANDLE, SessionObject>,
+    last_derived: CK_OBJECT_HANDLE,
 }
 
-struct Slot {
-    token: Token,
-    /// Whether the agent's last description had the token.
-    is_present: bool,
-    /// Changes only what `C_GetSessionInfo` reports.
-    is_logged_in: bool,
+/// Visible to all sessions of its token, until its owner closes.
+struct SessionObject {
+    owner: CK_SESSION_HANDLE,
+    slot: CK_SLOT_ID,
+    key: DerivedKey,
 }
 
 struct Session {
-    slot: usize,
+    slot: CK_SLOT_ID,
     is_read_write: bool,
     /// The objects that a running search has yet to return.
     found: Option<VecDeque<CK_OBJECT_HANDLE>>,
@@ -51,7 +52,17 @@ struct Session {
 /// Slots and tokens.
 impl Module {
     pub(crate) fn new(socket: Arc<Path>, process_id: u32) -> Self {
-        Self { socket, process_id, slots: Vec::new(), sessions: BTreeMap::new(), last_session: 0 }
+        Self {
+            socket,
+            process_id,
+            slots: Slots::default(),
+            last_inquiry: None,
+            logins: BTreeSet::new(),
+            sessions: BTreeMap::new(),
+            last_session: 0,
+            derived: BTreeMap::new(),
+            last_derived: DERIVED_HANDLES_START,
+        }
     }
 
     /// Ends the parent's sessions in the child of a `fork`. The socket and the slots stay, because
@@ -61,49 +72,18 @@ impl Module {
         self.close_sessions(|_, _| true);
     }
 
-    pub(crate) fn update_slots(&mut self, tokens: Vec<Token>) {
-        for slot in &mut self.slots {
-            slot.is_present = false;
-        }
-        for token in tokens {
-            match self.slots.iter_mut().find(|slot| slot.token.name == token.name) {
-                Some(slot) => {
-                    slot.token = token;
-                    slot.is_present = true;
-                }
-                None => self.slots.push(Slot { token, is_present: true, is_logged_in: false }),
-            }
-        }
+    pub(crate) fn describe_slot(&self, slot: CK_SLOT_ID) -> Result<CK_SLOT_INFO, CK_RV> {
+        Ok(info::describe_slot(self.slots.token(slot)?, self.slots.keys(slot).is_ok()))
     }
 
-    /// Leaves out empty slots, because many hosts just take the first one.
-    pub(crate) fn list_slots(&self) -> Vec<CK_SLOT_ID> {
-        (0..).zip(&self.slots).filter(|(_, slot)| slot.is_present).map(|(id, _)| id).collect()
-    }
-
-    pub(crate) fn describe_slot(&self, id: CK_SLOT_ID) -> Result<CK_SLOT_INFO, CK_RV> {
-        let slot = &self.slots[self.slot_index(id)?];
-        Ok(info::describe_slot(&slot.token, slot.is_present))
-    }
-
-    pub(crate) fn token(&self, id: CK_SLOT_ID) -> Result<&Token, CK_RV> {
-        let slot = &self.slots[self.slot_index(id)?];
-        if slot.is_present { Ok(&slot.token) } else { Err(CKR_TOKEN_NOT_PRESENT) }
-    }
-
-    pub(crate) fn describe_token(&self, id: CK_SLOT_ID) -> Result<CK_TOKEN_INFO, CK_RV> {
-        let slot = self.slot_index(id)?;
+    pub(crate) fn describe_token(&self, slot: CK_SLOT_ID) -> Result<CK_TOKEN_INFO, CK_RV> {
+        self.slots.keys(slot)?;
         let mut counts = SessionCounts { all: 0, read_write: 0 };
         for session in self.sessions.values().filter(|session| session.slot == slot) {
             counts.all += 1;
             counts.read_write += CK_ULONG::from(session.is_read_write);
         }
-        Ok(info::describe_token(self.token(id)?, &counts))
-    }
-
-    fn slot_index(&self, id: CK_SLOT_ID) -> Result<usize, CK_RV> {
-        let index = usize::try_from(id).ok();
-        index.filter(|index| *index < self.slots.len()).ok_or(CKR_SLOT_ID_INVALID)
+        Ok(info::describe_token(self.slots.token(slot)?, &counts))
     }
 }
 
@@ -113,10 +93,10 @@ impl Module {
     /// other kind.
     pub(crate) fn open_session(
         &mut self,
-        id: CK_SLOT_ID,
+        slot: CK_SLOT_ID,
         flags: CK_FLAGS,
     ) -> Result<CK_SESSION_HANDLE, CK_RV> {
-        self.token(id)?;
+        self.slots.keys(slot)?;
         if flags & CKF_SERIAL_SESSION == 0 {
             return Err(CKR_SESSION_PARALLEL_NOT_SUPPORTED);
         }
@@ -124,7 +104,7 @@ impl Module {
             return Err(CKR_SESSION_COUNT);
         }
         let session = Session {
-            slot: self.slot_index(id)?,
+            slot,
             is_read_write: flags & CKF_RW_SESSION != 0,
             found: None,
             operation: None,
@@ -140,8 +120,8 @@ impl Module {
         Ok(())
     }
 
-    pub(crate) fn close_all_sessions(&mut self, id: CK_SLOT_ID) -> Result<(), CK_RV> {
-        let slot = self.slot_index(id)?;
+    pub(crate) fn close_all_sessions(&mut self, slot: CK_SLOT_ID) -> Result<(), CK_RV> {
+        self.slots.token(slot)?;
         self.close_sessions(|_, session| session.slot == slot);
         Ok(())
     }
@@ -151,14 +131,14 @@ impl Module {
         handle: CK_SESSION_HANDLE,
     ) -> Result<CK_SESSION_INFO, CK_RV> {
         let session = self.session(handle)?;
-        let state = match (session.is_read_write, self.slots[session.slot].is_logged_in) {
+        let state = match (session.is_read_write, self.logins.contains(&session.slot)) {
             (false, false) => CKS_RO_PUBLIC_SESSION,
             (false, true) => CKS_RO_USER_FUNCTIONS,
             (true, false) => CKS_RW_PUBLIC_SESSION,
             (true, true) => CKS_RW_USER_FUNCTIONS,
         };
         let flags = CKF_SERIAL_SESSION | if session.is_read_write { CKF_RW_SESSION } else { 0 };
-        Ok(CK_SESSION_INFO { slotID: session.slot as CK_SLOT_ID, state, flags, ulDeviceError: 0 })
+        Ok(CK_SESSION_INFO { slotID: session.slot, state, flags, ulDeviceError: 0 })
     }
 
     /// Needs no PIN. Some hosts log in although the token does not ask for it.
@@ -172,9 +152,9 @@ impl Module {
         match user {
             CKU_CONTEXT_SPECIFIC if session.operation.is_some() => Ok(()),
             CKU_CONTEXT_SPECIFIC => Err(CKR_OPERATION_NOT_INITIALIZED),
-            CKU_USER if self.slots[slot].is_logged_in => Err(CKR_USER_ALREADY_LOGGED_IN),
+            CKU_USER if self.logins.contains(&slot) => Err(CKR_USER_ALREADY_LOGGED_IN),
             CKU_USER => {
-                self.slots[slot].is_logged_in = true;
+                self.logins.insert(slot);
                 Ok(())
             }
             _ => Err(CKR_USER_TYPE_INVALID),
@@ -183,17 +163,15 @@ impl Module {
 
     pub(crate) fn log_out(&mut self, handle: CK_SESSION_HANDLE) -> Result<(), CK_RV> {
         let slot = self.session(handle)?.slot;
-        let was_logged_in = std::mem::take(&mut self.slots[slot].is_logged_in);
+        let was_logged_in = self.logins.remove(&slot);
         if was_logged_in { Ok(()) } else { Err(CKR_USER_NOT_LOGGED_IN) }
     }
 
     /// A login ends with the last session of its token.
     fn close_sessions(&mut self, is_closed: impl Fn(CK_SESSION_HANDLE, &Session) -> bool) {
         self.sessions.retain(|handle, session| !is_closed(*handle, session));
-        for (index, slot) in self.slots.iter_mut().enumerate() {
-            slot.is_logged_in =
-                slot.is_logged_in && self.sessions.values().any(|session| session.slot == index);
-        }
+        self.logins.retain(|slot| self.sessions.values().any(|session| session.slot == *slot));
+        self.derived.retain(|_, object| self.sessions.contains_key(&object.owner));
     }
 
     fn session(&self, handle: CK_SESSION_HANDLE) -> Result<&Session, CK_RV> {
@@ -212,14 +190,42 @@ impl Module {
         session: CK_SESSION_HANDLE,
         handle: CK_OBJECT_HANDLE,
     ) -> Result<&Object, CK_RV> {
-        let found = self.objects(self.session(session)?.slot).find(|(other, _)| *other == handle);
-        found.map(|(_, object)| object).ok_or(CKR_OBJECT_HANDLE_INVALID)
+        let slot = self.session(session)?.slot;
+        if let Some(derived) = self.derived.get(&handle).filter(|derived| derived.slot == slot) {
+            return Ok(derived.key.object());
+        }
+        self.slots.object(slot, handle).map(|(_, object)| object).ok_or(CKR_OBJECT_HANDLE_INVALID)
+    }
+
+    pub(crate) fn check_room_for_key(&self) -> Result<(), CK_RV> {
+        if self.derived.len() < DERIVED_KEYS_MAX { Ok(()) } else { Err(CKR_DEVICE_MEMORY) }
+    }
+
+    pub(crate) fn add_key(
+        &mut self,
+        owner: CK_SESSION_HANDLE,
+        key: DerivedKey,
+    ) -> Result<CK_OBJECT_HANDLE, CK_RV> {
+        let slot = self.session(owner)?.slot;
+        self.check_room_for_key()?;
+        self.last_derived = self.last_derived.checked_add(1).ok_or(CKR_DEVICE_MEMORY)?;
+        self.derived.insert(self.last_derived, SessionObject { owner, slot, key });
+        Ok(self.last_derived)
+    }
+
+    pub(crate) fn destroy_object(
+        &mut self,
+        session: CK_SESSION_HANDLE,
+        handle: CK_OBJECT_HANDLE,
+    ) -> Result<(), CK_RV> {
+        self.object(session, handle)?;
+        self.derived.remove(&handle).map(drop).ok_or(CKR_TOKEN_WRITE_PROTECTED)
     }
 
     pub(crate) fn begin_search(
         &mut self,
         handle: CK_SESSION_HANDLE,
-        criteria: &[Criterion],
+        criteria: &[TemplateEntry],
     ) -> Result<(), CK_RV> {
         let session = self.session(handle)?;
         if session.found.is_some() {
@@ -250,14 +256,15 @@ impl Module {
         self.session_mut(handle)?.found.take().map(drop).ok_or(CKR_OPERATION_NOT_INITIALIZED)
     }
 
-    /// Each slot has its own range of handles, so a handle of one token is invalid in another.
-    fn objects(&self, slot: usize) -> impl Iterator<Item = (CK_OBJECT_HANDLE, &Object)> {
-        let first = (slot * OBJECTS_MAX + 1) as CK_OBJECT_HANDLE;
-        (first..).zip(&self.slots[slot].token.objects)
+    fn objects(&self, slot: CK_SLOT_ID) -> Vec<(CK_OBJECT_HANDLE, &Object)> {
+        let mut objects = self.slots.objects(slot);
+        let derived = self.derived.iter().filter(|(_, derived)| derived.slot == slot);
+        objects.extend(derived.map(|(handle, derived)| (*handle, derived.key.object())));
+        objects
     }
 }
 
-/// Signatures and decryptions.
+/// Operations.
 impl Module {
     pub(crate) fn begin_operation(
         &mut self,
@@ -266,29 +273,33 @@ impl Module {
         requested: &RequestedMechanism,
         key: CK_OBJECT_HANDLE,
     ) -> Result<(), CK_RV> {
-        let session = self.session(handle)?;
-        if session.operation.is_some() {
+        if self.session(handle)?.operation.is_some() {
             return Err(CKR_OPERATION_ACTIVE);
         }
-        let token = &self.slots[session.slot].token;
-        let key = self.object(handle, key).map_err(|_| CKR_KEY_HANDLE_INVALID)?;
-        if !token.mechanisms.iter().any(|mechanism| mechanism.kind == requested.kind) {
+        let operation = self.prepare_operation(handle, function, requested, key)?;
+        self.resume_operation(handle, operation)
+    }
+
+    /// Checks that the key offers the function and the mechanism.
+    pub(crate) fn prepare_operation(
+        &self,
+        handle: CK_SESSION_HANDLE,
+        function: Function,
+        requested: &RequestedMechanism,
+        key: CK_OBJECT_HANDLE,
+    ) -> Result<Operation, CK_RV> {
+        let slot = self.session(handle)?.slot;
+        let (key, object) = self.slots.object(slot, key).ok_or(CKR_KEY_HANDLE_INVALID)?;
+        if !key.has_mechanism(requested.kind) {
             return Err(CKR_MECHANISM_INVALID);
         }
-        let is_private = key.value(CKA_CLASS) == Some(&Value::Numbers(vec![CKO_PRIVATE_KEY]));
-        if !is_private || token.mechanism_flags & function.flag() == 0 {
+        let is_private = object.value(CKA_CLASS) == Some(&Value::Numbers(vec![CKO_PRIVATE_KEY]));
+        if !is_private || key.mechanism_flags & function.flag() == 0 {
             return Err(CKR_KEY_FUNCTION_NOT_PERMITTED);
         }
-        let mechanism = requested.parsed.filter(|parsed| token.mechanisms.contains(parsed));
-        let operation = Operation {
-            function,
-            socket: Arc::clone(&self.socket),
-            token: token.name.clone(),
-            mechanism: mechanism.ok_or(CKR_MECHANISM_PARAM_INVALID)?,
-            output_len: token.output_len,
-            undelivered: None,
-        };
-        self.resume_operation(handle, operation)
+        let mechanism = requested.parsed.filter(|parsed| key.mechanisms.contains(parsed));
+        let mechanism = mechanism.ok_or(CKR_MECHANISM_PARAM_INVALID)?;
+        Ok(Operation::new(function, Arc::clone(&self.socket), key, mechanism))
     }
 
     /// Removes the operation from its session, so that it can run without the lock.

@@ -1,21 +1,23 @@
-//! A signature or a decryption, from its `Init` call to its result.
+//! A signature, a decryption or a key agreement, from its first call to its result.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use conclave_pkcs11_wire::{Mechanism, Request, TokenName};
+use conclave_pkcs11_wire::{Key, KeyName, Mechanism, Request};
 use cryptoki_sys::{
-    CK_FLAGS, CK_MECHANISM_TYPE, CK_RV, CKF_DECRYPT, CKF_SIGN, CKR_DATA_LEN_RANGE,
-    CKR_ENCRYPTED_DATA_LEN_RANGE,
+    CK_FLAGS, CK_MECHANISM_TYPE, CK_RV, CKF_DECRYPT, CKF_DERIVE, CKF_SIGN, CKR_DATA_LEN_RANGE,
+    CKR_ENCRYPTED_DATA_LEN_RANGE, CKR_MECHANISM_PARAM_INVALID,
 };
 use zeroize::Zeroizing;
 
 use crate::agent;
+use crate::hashing::{self, Hasher};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Function {
     Sign,
     Decrypt,
+    Derive,
 }
 
 impl Function {
@@ -23,6 +25,7 @@ impl Function {
         match self {
             Self::Sign => CKF_SIGN,
             Self::Decrypt => CKF_DECRYPT,
+            Self::Derive => CKF_DERIVE,
         }
     }
 
@@ -30,6 +33,7 @@ impl Function {
         match self {
             Self::Sign => CKR_DATA_LEN_RANGE,
             Self::Decrypt => CKR_ENCRYPTED_DATA_LEN_RANGE,
+            Self::Derive => CKR_MECHANISM_PARAM_INVALID,
         }
     }
 }
@@ -43,17 +47,22 @@ pub(crate) struct RequestedMechanism {
 
 pub(crate) struct Operation {
     pub(crate) function: Function,
-    pub(crate) socket: Arc<Path>,
-    pub(crate) token: TokenName,
-    pub(crate) mechanism: Mechanism,
-    /// The length of a signature, or an upper bound for a plaintext.
+    socket: Arc<Path>,
+    key: KeyName,
+    /// As the agent gets it.
+    mechanism: Mechanism,
+    /// The length of a signature or a shared secret, or an upper bound for a plaintext.
     pub(crate) output_len: usize,
-    pub(crate) undelivered: Option<UndeliveredOutput>,
+    /// `None` if the mechanism does not hash.
+    pub(crate) hasher: Option<Hasher>,
+    /// Whether the host has called `C_SignUpdate`.
+    pub(crate) has_parts: bool,
+    undelivered: Option<UndeliveredOutput>,
 }
 
 /// A plaintext that did not fit the host's buffer. The repeated call belongs to the same
 /// decryption, so it gets this plaintext and causes no second audit entry.
-pub(crate) struct UndeliveredOutput {
+struct UndeliveredOutput {
     input: Vec<u8>,
     output: Zeroizing<Vec<u8>>,
 }
@@ -66,28 +75,51 @@ pub(crate) enum Progress {
 }
 
 impl Operation {
-    /// `capacity` is the size of the host's buffer, or `None` if the host asks for the size.
-    pub(crate) fn run(&mut self, input: &[u8], capacity: Option<usize>) -> Result<Progress, CK_RV> {
+    pub(crate) fn new(
+        function: Function,
+        socket: Arc<Path>,
+        key: &Key,
+        mechanism: Mechanism,
+    ) -> Self {
+        Self {
+            function,
+            socket,
+            key: key.name.clone(),
+            mechanism: Mechanism { kind: hashing::base_of(mechanism.kind), ..mechanism },
+            output_len: key.output_len,
+            hasher: Hasher::new(mechanism.kind),
+            has_parts: false,
+            undelivered: None,
+        }
+    }
+
+    /// Causes one operation of the cluster.
+    pub(crate) fn call_agent(&self, data: Vec<u8>) -> Result<Zeroizing<Vec<u8>>, CK_RV> {
+        let request = Request::Perform { key: self.key.clone(), mechanism: self.mechanism, data };
+        agent::perform(&self.socket, &request)
+    }
+
+    /// `capacity` is the size of the host's buffer, or `None` if the host asks for the size. The
+    /// host then passes its message again, so `read_input` runs only once a signature fits.
+    pub(crate) fn run(
+        &mut self,
+        capacity: Option<usize>,
+        read_input: impl FnOnce(Option<&mut Hasher>) -> Vec<u8>,
+    ) -> Result<Progress, CK_RV> {
         let Some(capacity) = capacity else { return Ok(Progress::NeedsBuffer(self.output_len)) };
         if self.function == Function::Sign && capacity < self.output_len {
             return Ok(Progress::NeedsBuffer(self.output_len));
         }
+        let input = read_input(self.hasher.as_mut());
         let output = match self.undelivered.take().filter(|kept| kept.input == input) {
             Some(kept) => kept.output,
-            None => {
-                let request = Request::Perform {
-                    token: self.token.clone(),
-                    mechanism: self.mechanism,
-                    data: input.to_vec(),
-                };
-                agent::perform(&self.socket, &request)?
-            }
+            None => self.call_agent(input.clone())?,
         };
         let len = output.len();
         if len <= capacity {
             return Ok(Progress::Finished(output));
         }
-        self.undelivered = Some(UndeliveredOutput { input: input.to_vec(), output });
+        self.undelivered = Some(UndeliveredOutput { input, output });
         Ok(Progress::NeedsBuffer(len))
     }
 }

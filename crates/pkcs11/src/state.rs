@@ -9,6 +9,7 @@ use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::process;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use cryptoki_sys::{CK_RV, CKR_CRYPTOKI_ALREADY_INITIALIZED, CKR_CRYPTOKI_NOT_INITIALIZED};
 
@@ -17,6 +18,12 @@ use crate::module::Module;
 
 /// In the runtime directory of conclave-agent.service.
 const DEFAULT_SOCKET: &str = "/run/conclave-agent/pkcs11.sock";
+/// The agent answers from memory.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// As often as the agent reads its chains.
+const CATCH_UP_INTERVAL: Duration = Duration::from_secs(2);
+/// Short, because the host can go on with the description that it has.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Guard = MutexGuard<'static, Option<Module>>;
 
@@ -59,10 +66,30 @@ pub(crate) fn with_module<T>(
 /// Without an agent, the slots stay as they are. An error would hide the host's other tokens too,
 /// because p11-kit loads this library into every program that lists tokens.
 pub(crate) fn refresh_slots() -> Result<(), CK_RV> {
-    let socket = with_module(|module| Ok(Arc::clone(&module.socket)))?;
-    let Some(tokens) = agent::describe(&socket) else { return Ok(()) };
+    let socket = with_module(|module| {
+        module.last_inquiry = Some(Instant::now());
+        Ok(Arc::clone(&module.socket))
+    })?;
+    let Some(slots) = agent::describe(&socket, DESCRIBE_TIMEOUT) else { return Ok(()) };
     with_module(|module| {
-        module.update_slots(tokens);
+        module.slots.replace(slots);
+        Ok(())
+    })
+}
+
+/// Fetches renewed chains and late keys, for a host that lists the slots only when it starts.
+pub(crate) fn catch_up() -> Result<(), CK_RV> {
+    let socket = with_module(|module| {
+        if module.last_inquiry.is_some_and(|time| time.elapsed() < CATCH_UP_INTERVAL) {
+            return Ok(None);
+        }
+        module.last_inquiry = Some(Instant::now());
+        Ok(Some(Arc::clone(&module.socket)))
+    })?;
+    let Some(socket) = socket else { return Ok(()) };
+    let Some(slots) = agent::describe(&socket, CATCH_UP_TIMEOUT) else { return Ok(()) };
+    with_module(|module| {
+        module.slots.merge(slots);
         Ok(())
     })
 }

@@ -1,4 +1,4 @@
-//! The certificate chain of a token. Java shows no key without one.
+//! The certificate chain of a key. Java shows no key without one.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use crate::error::SetupError;
 const CERTIFICATES_MAX: usize = 8;
 /// Keeps the description of all tokens within the library's limit.
 const CHAIN_BYTES_MAX: usize = 32 * 1024;
-// A token also has the two keys.
+// The private and the public key are objects too.
 const _: () = assert!(CERTIFICATES_MAX + 2 <= OBJECTS_MAX);
 
 /// A certificate, and the parts by which programs search for it. All are DER.

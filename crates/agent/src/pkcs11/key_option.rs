@@ -1,4 +1,4 @@
-//! A key that the operator wants served, and the label of its token.
+//! A key that the operator wants served, with its label and its token.
 
 use std::path::PathBuf;
 
@@ -12,6 +12,8 @@ pub struct KeyOption {
     pub(super) key: String,
     /// The alias without its prefix, or the digits of the id; cut to the size of a token's label.
     pub(super) label: String,
+    /// The label of a token that other keys may share.
+    pub(super) shared_token: Option<String>,
     pub(super) is_alias: bool,
     pub(super) chain: Option<PathBuf>,
 }
@@ -26,13 +28,27 @@ impl KeyOption {
         let label =
             alias.map_or_else(digits, str::to_owned).chars().take(LABEL_BYTES_MAX).collect();
         let is_alias = alias.is_some();
-        Ok(Self { key, label, is_alias, chain })
+        Ok(Self { key, label, shared_token: None, is_alias, chain })
+    }
+
+    /// Puts the key into the token `label`, instead of one of its own.
+    pub fn in_token(self, label: &str) -> Result<Self, String> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/_-.".contains(&byte);
+        if !(1..=LABEL_BYTES_MAX).contains(&label.len()) || !label.bytes().all(is_allowed) {
+            return Err(format!(
+                "a token's name has 1 to {LABEL_BYTES_MAX} letters, digits or characters of `/_-.`"
+            ));
+        }
+        Ok(Self { shared_token: Some(label.to_owned()), ..self })
+    }
+
+    pub(super) fn token_label(&self) -> &str {
+        self.shared_token.as_deref().unwrap_or(&self.label)
     }
 
     /// The URI of RFC 7512. Of the characters in a label, only the slash needs an escape.
     pub(super) fn uri(&self) -> String {
-        let label = self.label.replace('/', "%2F");
-        format!("pkcs11:token={label};object={label}")
+        format!("pkcs11:token={};object={}", self.token_label(), self.label).replace('/', "%2F")
     }
 }
 
@@ -57,5 +73,15 @@ mod tests {
             assert_eq!(uri, format!("pkcs11:token={label};object={label}"));
         }
         assert!(KeyOption::new("alias/a;b".to_owned(), None).is_err());
+    }
+
+    #[test]
+    fn the_name_of_a_shared_token_fits_a_label_and_a_uri() {
+        let in_token =
+            |label| KeyOption::new("alias/ksk".to_owned(), None).unwrap().in_token(label);
+        assert_eq!(in_token("dns/a.test").unwrap().uri(), "pkcs11:token=dns%2Fa.test;object=ksk");
+        for label in ["", "a;b", "a b", "a@b", "the-release-key-of-the-first-team"] {
+            assert!(in_token(label).is_err(), "{label}");
+        }
     }
 }

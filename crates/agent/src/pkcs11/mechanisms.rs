@@ -1,18 +1,20 @@
-//! The mechanisms of a token, and the operation that each becomes.
+//! The mechanisms of a key, and the operation that each becomes.
 //!
 //! The agent verifies every signature. An ARN alone does not fix a public key: after a restore, a
 //! key that awaited its import can get other material.
 
+use conclave_crypto::ec::Curve;
 use conclave_crypto::rsa::{Padding, Scheme};
-use conclave_crypto::{Hash, SigningInput, ecdsa, ed25519, rsa};
-use conclave_kms::{AwsEnum, EncryptionAlgorithm, SigningAlgorithm};
-use conclave_pkcs11_wire::Mechanism;
+use conclave_crypto::{Hash, SigningInput, ecdh, ecdsa, ed25519, rsa};
+use conclave_kms::{AwsEnum, EncryptionAlgorithm, KeyAgreementAlgorithm, SigningAlgorithm};
+use conclave_pkcs11_wire::{Mechanism, digest_info_prefix};
 use conclave_proto::v1;
 use cryptoki_sys::{
-    CK_ULONG, CKG_MGF1_SHA1, CKG_MGF1_SHA256, CKG_MGF1_SHA384, CKG_MGF1_SHA512, CKM_ECDSA,
-    CKM_EDDSA, CKM_RSA_PKCS, CKM_RSA_PKCS_OAEP, CKM_RSA_PKCS_PSS, CKM_SHA_1, CKM_SHA256,
-    CKM_SHA384, CKM_SHA512, CKR_DATA_INVALID, CKR_DATA_LEN_RANGE, CKR_DEVICE_ERROR,
-    CKR_ENCRYPTED_DATA_LEN_RANGE, CKR_MECHANISM_INVALID,
+    CK_MECHANISM_TYPE, CK_ULONG, CKG_MGF1_SHA1, CKG_MGF1_SHA256, CKG_MGF1_SHA384, CKG_MGF1_SHA512,
+    CKM_ECDH1_DERIVE, CKM_ECDSA, CKM_EDDSA, CKM_RSA_PKCS, CKM_RSA_PKCS_OAEP, CKM_RSA_PKCS_PSS,
+    CKM_SHA_1, CKM_SHA256, CKM_SHA384, CKM_SHA512, CKR_DATA_INVALID, CKR_DATA_LEN_RANGE,
+    CKR_DEVICE_ERROR, CKR_ENCRYPTED_DATA_LEN_RANGE, CKR_MECHANISM_INVALID,
+    CKR_MECHANISM_PARAM_INVALID,
 };
 
 use super::failure::Failure;
@@ -23,11 +25,13 @@ use crate::ecdsa_signature::der_to_raw;
 const HASHES: [Hash; 3] = [Hash::Sha256, Hash::Sha384, Hash::Sha512];
 /// A longer input is a message that the program has not hashed. Only its start would be signed.
 const ECDSA_INPUT_BYTES_MAX: usize = Hash::Sha512.digest_len();
+/// The first byte of a point with both coordinates (SEC 1, 2.3.3).
+const UNCOMPRESSED: u8 = 4;
 const OAEP_SHA_1: Mechanism =
     Mechanism { kind: CKM_RSA_PKCS_OAEP, hash: CKM_SHA_1, mgf: CKG_MGF1_SHA1, salt_len: 0 };
 const OAEP_SHA_256: Mechanism = Mechanism { hash: CKM_SHA256, mgf: CKG_MGF1_SHA256, ..OAEP_SHA_1 };
 
-/// Has no mechanism that hashes, so a program hashes by itself and can sign data of any size.
+/// The library adds the mechanisms that hash.
 pub(super) fn list_mechanisms(algorithm: &Algorithm) -> Vec<Mechanism> {
     match algorithm {
         Algorithm::RsaSign(_) => {
@@ -36,10 +40,11 @@ pub(super) fn list_mechanisms(algorithm: &Algorithm) -> Vec<Mechanism> {
         Algorithm::RsaDecrypt(_) => vec![OAEP_SHA_1, OAEP_SHA_256],
         Algorithm::Ecdsa(_) => vec![Mechanism::plain(CKM_ECDSA)],
         Algorithm::Ed25519(_) => vec![Mechanism::plain(CKM_EDDSA)],
+        Algorithm::Ecdh(_) => vec![Mechanism::plain(CKM_ECDH1_DERIVE)],
     }
 }
 
-/// Signs or decrypts with one call of the cluster.
+/// Signs, decrypts or derives with one call of the cluster.
 pub(super) async fn perform(
     cluster: &dyn Cluster,
     key: &PublicKey,
@@ -56,6 +61,7 @@ pub(super) async fn perform(
         Algorithm::RsaDecrypt(size) => remote.decrypt_oaep(*size, mechanism, data).await,
         Algorithm::Ecdsa(public) => remote.sign_ecdsa(public, &data).await,
         Algorithm::Ed25519(public) => remote.sign_ed25519(public, &data).await,
+        Algorithm::Ecdh(curve) => remote.derive_ecdh(*curve, &key.spki, &data).await,
     }
 }
 
@@ -170,16 +176,45 @@ impl RemoteKey<'_> {
         };
         Ok(self.cluster.call(request).await?.plaintext)
     }
+
+    async fn derive_ecdh(
+        &self,
+        curve: Curve,
+        own_spki: &[u8],
+        point: &[u8],
+    ) -> Result<Vec<u8>, Failure> {
+        let Some(public_key) =
+            parse_peer_point(curve, own_spki, point).map(|peer| peer.spki().to_vec())
+        else {
+            let reason = format!("the other party's key is not an uncompressed point on {curve}");
+            return Err(Failure::new(CKR_MECHANISM_PARAM_INVALID, reason));
+        };
+        let request = v1::DeriveSharedSecretRequest {
+            key_id: self.arn.to_owned(),
+            key_agreement_algorithm: KeyAgreementAlgorithm::Ecdh.name().to_owned(),
+            public_key,
+            ..Default::default()
+        };
+        Ok(self.cluster.call(request).await?.shared_secret)
+    }
 }
 
 /// The only form of PSS that Sign has: MGF1 with the same hash function, and a salt of its length.
 fn pss(hash: Hash) -> Mechanism {
     let salt_len = hash.digest_len() as CK_ULONG;
-    let with = |hash, mgf| Mechanism { kind: CKM_RSA_PKCS_PSS, hash, mgf, salt_len };
+    let mgf = match hash {
+        Hash::Sha256 => CKG_MGF1_SHA256,
+        Hash::Sha384 => CKG_MGF1_SHA384,
+        Hash::Sha512 => CKG_MGF1_SHA512,
+    };
+    Mechanism { kind: CKM_RSA_PKCS_PSS, hash: hash_mechanism(hash), mgf, salt_len }
+}
+
+fn hash_mechanism(hash: Hash) -> CK_MECHANISM_TYPE {
     match hash {
-        Hash::Sha256 => with(CKM_SHA256, CKG_MGF1_SHA256),
-        Hash::Sha384 => with(CKM_SHA384, CKG_MGF1_SHA384),
-        Hash::Sha512 => with(CKM_SHA512, CKG_MGF1_SHA512),
+        Hash::Sha256 => CKM_SHA256,
+        Hash::Sha384 => CKM_SHA384,
+        Hash::Sha512 => CKM_SHA512,
     }
 }
 
@@ -194,7 +229,8 @@ fn parse_rsa_input(mechanism: Mechanism, data: &[u8]) -> Result<(Scheme, &[u8]),
             return Ok((Scheme { padding: Padding::Pss, hash }, data));
         }
         if mechanism.kind == CKM_RSA_PKCS
-            && let Some(digest) = data.strip_prefix(digest_info_prefix(hash))
+            && let Some(prefix) = digest_info_prefix(hash_mechanism(hash))
+            && let Some(digest) = data.strip_prefix(prefix)
             && digest.len() == hash.digest_len()
         {
             return Ok((Scheme { padding: Padding::Pkcs1v15, hash }, digest));
@@ -204,19 +240,21 @@ fn parse_rsa_input(mechanism: Mechanism, data: &[u8]) -> Result<(Scheme, &[u8]),
     Err(Failure::new(CKR_DATA_INVALID, reason))
 }
 
-/// From RFC 8017, 9.2.
-fn digest_info_prefix(hash: Hash) -> &'static [u8] {
-    match hash {
-        Hash::Sha256 => {
-            b"\x30\x31\x30\x0d\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x01\x05\x00\x04\x20"
-        }
-        Hash::Sha384 => {
-            b"\x30\x41\x30\x0d\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x02\x05\x00\x04\x30"
-        }
-        Hash::Sha512 => {
-            b"\x30\x51\x30\x0d\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x03\x05\x00\x04\x40"
-        }
+/// Turns an uncompressed point into a public key on the curve of `own_spki`. PKCS#11 wants the
+/// bare point, but some programs wrap it in an OCTET STRING, like `CKA_EC_POINT`.
+fn parse_peer_point(curve: Curve, own_spki: &[u8], data: &[u8]) -> Option<ecdh::PublicKey> {
+    let point_len = 1 + 2 * curve.field_len();
+    let (wrapper, point) = data.split_at(data.len().checked_sub(point_len)?);
+    let is_well_formed = match *wrapper {
+        [] => true,
+        [0x04, len @ 0..0x80] | [0x04, 0x81, len @ 0x80..=0xff] => usize::from(len) == point_len,
+        _ => false,
+    };
+    if !is_well_formed || point[0] != UNCOMPRESSED {
+        return None;
     }
+    let head = &own_spki[..own_spki.len().checked_sub(point_len)?];
+    ecdh::PublicKey::from_spki(curve, &[head, point].concat()).ok()
 }
 
 /// Programs choose their own hash function, but Sign takes only the length of the curve's. ECDSA

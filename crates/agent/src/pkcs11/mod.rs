@@ -1,8 +1,8 @@
 //! The other end of the PKCS#11 library. [`conclave_pkcs11_wire`] has the messages.
 //!
-//! Each key is a *token* of its own, because one key of an unknown type hides a whole token from
-//! some programs. The agent keeps only public keys and certificates, so every signature and every
-//! decryption is one operation of the cluster.
+//! The options alone fix the *slots*: one for each named *token*, and one for each key without such
+//! a name. A slot is empty until one of its keys has loaded. The agent keeps only public keys and
+//! certificates, so every use of a private key is one operation of the cluster.
 
 mod certificates;
 mod failure;

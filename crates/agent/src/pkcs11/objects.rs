@@ -1,7 +1,7 @@
-//! The description of a token: its keys and certificates, with the attributes of PKCS#11 2.40.
+//! The description of a key pair and its certificates, with the attributes of PKCS#11 2.40.
 
 use conclave_crypto::sha256;
-use conclave_pkcs11_wire::{Attribute, Mechanism, Object, Token, TokenName, Value};
+use conclave_pkcs11_wire::{Attribute, Key, KeyName, Mechanism, Object, Value};
 use cryptoki_sys::*;
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey as ParsedKey;
@@ -27,8 +27,8 @@ const RSA_SECRETS: &[CK_ATTRIBUTE_TYPE] = &[
 ];
 
 /// `None` if the public key is malformed.
-pub(super) fn describe_token(label: &str, key: &PublicKey, chain: &[Certificate]) -> Option<Token> {
-    let name = TokenName { label: label.to_owned(), id: sha256(&[key.spki.as_slice()]) };
+pub(super) fn describe_key(label: &str, key: &PublicKey, chain: &[Certificate]) -> Option<Key> {
+    let name = KeyName { label: label.to_owned(), id: sha256(&[key.spki.as_slice()]) };
     let mechanisms = list_mechanisms(&key.algorithm);
     let subject = chain.first().map_or(&[][..], |certificate| certificate.subject.as_slice());
     let shared = key_attributes(label, key, subject)?;
@@ -39,20 +39,50 @@ pub(super) fn describe_token(label: &str, key: &PublicKey, chain: &[Certificate]
     for (position, certificate) in chain.iter().enumerate() {
         objects.push(certificate_attributes(label, position, certificate).into_object());
     }
-    let mechanism_flags = match key.algorithm {
-        Algorithm::RsaDecrypt(_) => CKF_DECRYPT,
-        Algorithm::RsaSign(_) | Algorithm::Ed25519(_) => CKF_SIGN,
-        Algorithm::Ecdsa(_) => CKF_SIGN | CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS,
-    };
-    Some(Token {
+    Some(Key {
         name,
         key_bits: key.algorithm.key_bits() as CK_ULONG,
         output_len: key.algorithm.output_len(),
         // Tools pass over the mechanisms that run in the program's own process.
-        mechanism_flags: mechanism_flags | CKF_HW,
+        mechanism_flags: mechanism_flags(&key.algorithm) | CKF_HW,
         mechanisms,
         objects,
     })
+}
+
+/// Keeps each certificate once in a shared token. A key's own copy wins, because Java names a key
+/// after any certificate that has its id.
+pub(super) fn drop_repeated_issuers(keys: &mut [Key]) {
+    let is_issuer = |object: &Object| {
+        object.value(CKA_CERTIFICATE_CATEGORY) == Some(&Value::Numbers(vec![AUTHORITY]))
+    };
+    let own = keys.iter().flat_map(|key| &key.objects).filter(|object| !is_issuer(object));
+    let mut seen: Vec<_> = own.map(|object| object.value(CKA_VALUE).cloned()).collect();
+    for key in keys {
+        key.objects.retain(|object| {
+            if !is_issuer(object) {
+                return true;
+            }
+            let der = object.value(CKA_VALUE).cloned();
+            let is_new = !seen.contains(&der);
+            seen.push(der);
+            is_new
+        });
+    }
+}
+
+fn mechanism_flags(algorithm: &Algorithm) -> CK_FLAGS {
+    let on_curve = CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS;
+    match algorithm {
+        Algorithm::RsaDecrypt(_) => CKF_DECRYPT,
+        Algorithm::RsaSign(_) | Algorithm::Ed25519(_) => CKF_SIGN,
+        Algorithm::Ecdsa(_) => CKF_SIGN | on_curve,
+        Algorithm::Ecdh(_) => CKF_DERIVE | on_curve,
+    }
+}
+
+fn has_function(algorithm: &Algorithm, function: CK_FLAGS) -> bool {
+    mechanism_flags(algorithm) & function != 0
 }
 
 /// No object is private, because the token has no login. A certificate shares the id of its key.
@@ -73,7 +103,8 @@ fn key_attributes(label: &str, key: &PublicKey, subject: &[u8]) -> Option<Attrib
     let attributes = object_attributes(label, &key.spki)
         .with_bytes(CKA_SUBJECT, subject)
         // GetPublicKey does not tell whether the key was imported.
-        .with_flags(&[CKA_DERIVE, CKA_LOCAL], false)
+        .with_flags(&[CKA_LOCAL], false)
+        .with_flags(&[CKA_DERIVE], has_function(&key.algorithm, CKF_DERIVE))
         .with_number(CKA_KEY_GEN_MECHANISM, CK_UNAVAILABLE_INFORMATION);
     let (key_type, curve) = match key.algorithm {
         Algorithm::RsaSign(_) | Algorithm::RsaDecrypt(_) => {
@@ -85,7 +116,9 @@ fn key_attributes(label: &str, key: &PublicKey, subject: &[u8]) -> Option<Attrib
                 .with_bytes(CKA_PUBLIC_EXPONENT, without_sign(numbers.exponent));
             return Some(attributes);
         }
-        Algorithm::Ecdsa(_) => (CKK_EC, info.algorithm.parameters.as_ref()?.data),
+        Algorithm::Ecdsa(_) | Algorithm::Ecdh(_) => {
+            (CKK_EC, info.algorithm.parameters.as_ref()?.data)
+        }
         Algorithm::Ed25519(_) => (CKK_EC_EDWARDS, info.algorithm.algorithm.as_bytes()),
     };
     let attributes = attributes
@@ -96,17 +129,16 @@ fn key_attributes(label: &str, key: &PublicKey, subject: &[u8]) -> Option<Attrib
 }
 
 fn private_key(shared: Attributes, algorithm: &Algorithm, mechanisms: &[Mechanism]) -> Attributes {
-    let decrypts = matches!(algorithm, Algorithm::RsaDecrypt(_));
     let mut kinds: Vec<_> = mechanisms.iter().map(|mechanism| mechanism.kind).collect();
     kinds.dedup();
     let secrets: &[CK_ATTRIBUTE_TYPE] = match algorithm {
         Algorithm::RsaSign(_) | Algorithm::RsaDecrypt(_) => RSA_SECRETS,
-        Algorithm::Ecdsa(_) | Algorithm::Ed25519(_) => &[CKA_VALUE],
+        Algorithm::Ecdsa(_) | Algorithm::Ed25519(_) | Algorithm::Ecdh(_) => &[CKA_VALUE],
     };
     shared
         .with_number(CKA_CLASS, CKO_PRIVATE_KEY)
-        .with_flags(&[CKA_SIGN], !decrypts)
-        .with_flags(&[CKA_DECRYPT], decrypts)
+        .with_flags(&[CKA_SIGN], has_function(algorithm, CKF_SIGN))
+        .with_flags(&[CKA_DECRYPT], has_function(algorithm, CKF_DECRYPT))
         .with_flags(&[CKA_SENSITIVE, CKA_ALWAYS_SENSITIVE, CKA_NEVER_EXTRACTABLE], true)
         .with_flags(&[CKA_EXTRACTABLE, CKA_ALWAYS_AUTHENTICATE], false)
         .with_flags(&[CKA_SIGN_RECOVER, CKA_UNWRAP, CKA_WRAP_WITH_TRUSTED], false)
@@ -116,11 +148,10 @@ fn private_key(shared: Attributes, algorithm: &Algorithm, mechanisms: &[Mechanis
 
 /// The flags tell the purpose of the key. The program verifies and encrypts by itself.
 fn public_key(shared: Attributes, algorithm: &Algorithm) -> Attributes {
-    let encrypts = matches!(algorithm, Algorithm::RsaDecrypt(_));
     shared
         .with_number(CKA_CLASS, CKO_PUBLIC_KEY)
-        .with_flags(&[CKA_VERIFY], !encrypts)
-        .with_flags(&[CKA_ENCRYPT], encrypts)
+        .with_flags(&[CKA_VERIFY], has_function(algorithm, CKF_SIGN))
+        .with_flags(&[CKA_ENCRYPT], has_function(algorithm, CKF_DECRYPT))
         .with_flags(&[CKA_VERIFY_RECOVER, CKA_WRAP, CKA_TRUSTED], false)
 }
 

@@ -1,7 +1,7 @@
 //! The public half of a served key, from GetPublicKey.
 
 use conclave_crypto::ec::Curve;
-use conclave_crypto::{ecdsa, ed25519, rsa};
+use conclave_crypto::{ecdh, ecdsa, ed25519, rsa};
 use conclave_kms::{AwsEnum, KeySpec, KeyUsage};
 use conclave_proto::v1;
 
@@ -19,6 +19,7 @@ pub(super) enum Algorithm {
     RsaDecrypt(rsa::Size),
     Ecdsa(ecdsa::VerifyingKey),
     Ed25519(ed25519::VerifyingKey),
+    Ecdh(Curve),
 }
 
 impl PublicKey {
@@ -29,6 +30,8 @@ impl PublicKey {
         let usage = KeyUsage::parse("keyUsage", &response.key_usage).ok()?;
         let on_curve =
             |curve| ecdsa::VerifyingKey::from_spki(curve, &spki).ok().map(Algorithm::Ecdsa);
+        let for_ecdh =
+            |curve| ecdh::PublicKey::from_spki(curve, &spki).ok().map(|_| Algorithm::Ecdh(curve));
         let algorithm = match (spec, usage) {
             (KeySpec::Rsa2048 | KeySpec::Rsa3072 | KeySpec::Rsa4096, _) => {
                 let key = rsa::VerifyingKey::from_spki(&spki).ok()?;
@@ -44,6 +47,9 @@ impl PublicKey {
             (KeySpec::EccNistEdwards25519, KeyUsage::SignVerify) => {
                 Algorithm::Ed25519(ed25519::VerifyingKey::from_spki(&spki).ok()?)
             }
+            (KeySpec::EccNistP256, KeyUsage::KeyAgreement) => for_ecdh(Curve::P256)?,
+            (KeySpec::EccNistP384, KeyUsage::KeyAgreement) => for_ecdh(Curve::P384)?,
+            (KeySpec::EccNistP521, KeyUsage::KeyAgreement) => for_ecdh(Curve::P521)?,
             _ => return None,
         };
         Some(Self { arn: response.key_id.clone(), spki, algorithm })
@@ -55,21 +61,26 @@ impl Algorithm {
         match self {
             Self::RsaSign(key) => key.size().bits(),
             Self::RsaDecrypt(size) => size.bits(),
-            Self::Ecdsa(key) => match key.curve() {
-                Curve::P256 | Curve::Secp256k1 => 256,
-                Curve::P384 => 384,
-                Curve::P521 => 521,
-            },
+            Self::Ecdsa(key) => curve_bits(key.curve()),
+            Self::Ecdh(curve) => curve_bits(*curve),
             Self::Ed25519(_) => 255,
         }
     }
 
-    /// The length of a signature, or an upper bound for a plaintext.
+    /// The length of a signature or a shared secret, or an upper bound for a plaintext.
     pub(super) fn output_len(&self) -> usize {
         let len = self.key_bits().div_ceil(8);
         match self {
-            Self::RsaSign(_) | Self::RsaDecrypt(_) => len,
+            Self::RsaSign(_) | Self::RsaDecrypt(_) | Self::Ecdh(_) => len,
             Self::Ecdsa(_) | Self::Ed25519(_) => 2 * len,
         }
+    }
+}
+
+fn curve_bits(curve: Curve) -> usize {
+    match curve {
+        Curve::P256 | Curve::Secp256k1 => 256,
+        Curve::P384 => 384,
+        Curve::P521 => 521,
     }
 }

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use conclave_crypto::sha256;
 use conclave_kms::Exception;
-use conclave_pkcs11_wire::{Request, Response, TOKENS_MAX, Token, TokenName};
+use conclave_pkcs11_wire::{KEYS_MAX, Key, KeyName, Request, Response, Slot};
 use conclave_proto::v1;
-use cryptoki_sys::{CKR_DEVICE_ERROR, CKR_KEY_HANDLE_INVALID};
+use cryptoki_sys::{CKF_DERIVE, CKR_DEVICE_ERROR, CKR_KEY_HANDLE_INVALID};
 use futures::future::join_all;
 use parking_lot::Mutex;
 
@@ -14,7 +15,7 @@ use super::certificates::{Certificate, read_chain};
 use super::failure::Failure;
 use super::key_option::KeyOption;
 use super::mechanisms::perform;
-use super::objects::describe_token;
+use super::objects::{describe_key, drop_repeated_issuers};
 use super::public_key::PublicKey;
 use crate::cluster::{CallError, Cluster};
 use crate::error::SetupError;
@@ -45,7 +46,7 @@ struct ServedKey {
 
 struct LoadedKey {
     public: PublicKey,
-    name: TokenName,
+    name: KeyName,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +55,7 @@ enum LookupError {
     Call(#[from] CallError),
     #[error("the key has no public key; give an asymmetric key")]
     NoPublicKey,
-    #[error("no mechanism fits {0}; give an RSA key, or an ECC key with the usage SIGN_VERIFY")]
+    #[error("no mechanism fits {0}; give an RSA or an ECC key")]
     Unsuitable(String),
     #[error("the name now leads to another key, {0}; to use it, restart the agent and the program")]
     Moved(String),
@@ -64,18 +65,15 @@ impl Tokens {
     /// Fails only for `options` that no state of the cluster or of the files could make right.
     /// There is no token before [`Self::load_missing`].
     pub fn new(cluster: Arc<dyn Cluster>, options: Vec<KeyOption>) -> Result<Self, SetupError> {
-        if options.len() > TOKENS_MAX {
+        if options.len() > KEYS_MAX {
             return Err(SetupError::Invalid(format!(
-                "an agent serves at most {TOKENS_MAX} keys through PKCS#11; start a second agent"
+                "an agent serves at most {KEYS_MAX} keys through PKCS#11; start a second agent"
             )));
         }
         let mut keys: Vec<ServedKey> = Vec::new();
         for option in options {
-            if let Some(other) = keys.iter().find(|other| other.option.label == option.label) {
-                return Err(SetupError::Invalid(format!(
-                    "{} and {} would both have the token {}; name one of them by its id or another alias",
-                    other.option.key, option.key, option.label
-                )));
+            for other in &keys {
+                check_labels(&other.option, &option)?;
             }
             keys.push(ServedKey::new(option));
         }
@@ -121,12 +119,9 @@ impl Tokens {
     /// Answers a whole message of the library.
     pub async fn execute(&self, message: &[u8]) -> Result<Response, Failure> {
         let (name, mechanism, data) = match Request::decode(message)? {
-            Request::Describe => {
-                return Ok(Response::Tokens(
-                    self.keys.iter().filter_map(ServedKey::token).collect(),
-                ));
-            }
-            Request::Perform { token, mechanism, data } => (token, mechanism, data),
+            Request::DescribeKeys => return Ok(Response::Keys(self.describe_keys())),
+            Request::DescribeSlots => return Ok(Response::Slots(self.describe_slots())),
+            Request::Perform { key, mechanism, data } => (key, mechanism, data),
         };
         let key = self.find(&name)?;
         match perform(&*self.cluster, &key.public, mechanism, data).await {
@@ -135,6 +130,33 @@ impl Tokens {
                 Err(Failure::new(code, format!("cannot use {}: {reason}", name.label)))
             }
         }
+    }
+
+    /// The library that asks for this description cannot derive.
+    fn describe_keys(&self) -> Vec<Key> {
+        let loaded = self.keys.iter().filter_map(ServedKey::describe);
+        loaded.filter(|key| key.mechanism_flags & CKF_DERIVE == 0).collect()
+    }
+
+    /// A shared token stands at the place of its first option.
+    fn describe_slots(&self) -> Vec<Slot> {
+        let mut slots: Vec<Slot> = Vec::new();
+        for served in &self.keys {
+            let label = served.option.token_label();
+            let index = slots.iter().position(|slot| slot.label == label).unwrap_or(slots.len());
+            if index == slots.len() {
+                slots.push(empty_slot(label));
+            }
+            match served.describe() {
+                Some(key) if served.option.shared_token.is_some() => slots[index].keys.push(key),
+                Some(key) => slots[index] = Slot::of_key(key),
+                None => {}
+            }
+        }
+        for slot in slots.iter_mut().filter(|slot| slot.keys.len() > 1) {
+            drop_repeated_issuers(&mut slot.keys);
+        }
+        slots
     }
 
     async fn refresh(&self, is_due: fn(&ServedKey) -> bool) {
@@ -146,7 +168,7 @@ impl Tokens {
         self.keys.iter().filter_map(|key| key.chain.as_ref())
     }
 
-    fn find(&self, name: &TokenName) -> Result<&LoadedKey, Failure> {
+    fn find(&self, name: &KeyName) -> Result<&LoadedKey, Failure> {
         let served = self.keys.iter().find(|key| key.option.label == name.label);
         match served.map(|key| key.loaded.get()) {
             Some(Some(key)) if key.name == *name => Ok(key),
@@ -157,7 +179,7 @@ impl Tokens {
             _ => Err(Failure::new(
                 CKR_KEY_HANDLE_INVALID,
                 format!(
-                    "a program uses the token {:?} of an earlier agent, whose key this agent lacks; restart the program",
+                    "a program uses the key {:?} of an earlier agent, which this agent lacks; restart the program",
                     name.label
                 ),
             )),
@@ -178,12 +200,12 @@ impl ServedKey {
         Self { option, chain, loaded, problem: Mutex::new(Some(problem)) }
     }
 
-    fn token(&self) -> Option<Token> {
+    fn describe(&self) -> Option<Key> {
         let key = self.loaded.get()?;
         let chain = self.chain.as_ref().and_then(FollowedFile::content);
         // The chain may have been read before the key was known.
         let chain = chain.filter(|chain| key.owns(chain)).unwrap_or_default();
-        describe_token(&self.option.label, &key.public, &chain)
+        describe_key(&self.option.label, &key.public, &chain)
     }
 
     /// Looks up the key, and records any problem.
@@ -217,8 +239,8 @@ impl ServedKey {
         let unsuitable =
             || LookupError::Unsuitable(format!("{} for {}", response.key_spec, response.key_usage));
         let public = PublicKey::parse(&response).ok_or_else(unsuitable)?;
-        let token = describe_token(&self.option.label, &public, &[]);
-        let name = token.ok_or_else(CallError::malformed)?.name;
+        let key = describe_key(&self.option.label, &public, &[]);
+        let name = key.ok_or_else(CallError::malformed)?.name;
         self.loaded.get_or_init(|| LoadedKey { public, name });
         Ok(())
     }
@@ -228,6 +250,31 @@ impl LoadedKey {
     fn owns(&self, chain: &[Certificate]) -> bool {
         chain.first().is_some_and(|certificate| certificate.spki == self.public.spki)
     }
+}
+
+/// The serial number follows from the label, so it stays while the keys of a shared token change.
+fn empty_slot(label: &str) -> Slot {
+    let hash = sha256(&[label.as_bytes()]);
+    Slot {
+        label: label.to_owned(),
+        serial: std::array::from_fn(|index| hash[index]),
+        keys: Vec::new(),
+    }
+}
+
+fn check_labels(first: &KeyOption, second: &KeyOption) -> Result<(), SetupError> {
+    let token = first.token_label();
+    let problem = if first.label == second.label {
+        format!("label {}; name one of them by its id or another alias", first.label)
+    } else if token == second.token_label() && first.shared_token != second.shared_token {
+        format!("token {token}; to share it, write @{token} after both")
+    } else {
+        return Ok(());
+    };
+    Err(SetupError::Invalid(format!(
+        "{} and {} would both have the {problem}",
+        first.key, second.key
+    )))
 }
 
 /// `key` is `None` until its lookup succeeds.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use conclave_agent::pkcs11::{KeyOption, Tokens};
 use conclave_agent::{CallError, Cluster};
-use conclave_pkcs11_wire::{Mechanism, Request, Response, Token};
+use conclave_pkcs11_wire::{Key, Mechanism, Request, Response, Slot};
 use conclave_proto::v1;
 use cryptoki_sys::{
     CK_RV, CKM_ECDSA, CKM_EDDSA, CKR_DATA_LEN_RANGE, CKR_DEVICE_ERROR, CKR_FUNCTION_REJECTED,
@@ -48,22 +48,27 @@ async fn open(cluster: Arc<dyn Cluster>) -> Tokens {
     tokens
 }
 
-async fn describe(tokens: &Tokens) -> Vec<Token> {
-    let response = tokens.execute(&Request::Describe.encode()).await.unwrap();
+async fn describe(tokens: &Tokens) -> Vec<Key> {
+    let response = tokens.execute(&Request::DescribeKeys.encode()).await.unwrap();
     // The library must be able to read the description.
-    let Ok(Response::Tokens(all)) = Response::decode(&response.encode()) else { panic!() };
+    let Ok(Response::Keys(all)) = Response::decode(&response.encode()) else { panic!() };
+    all
+}
+
+async fn describe_slots(tokens: &Tokens) -> Vec<Slot> {
+    let response = tokens.execute(&Request::DescribeSlots.encode()).await.unwrap();
+    let Ok(Response::Slots(all)) = Response::decode(&response.encode()) else { panic!() };
     all
 }
 
 /// Returns the length of the signature.
 async fn sign(
     tokens: &Tokens,
-    token: &Token,
+    key: &Key,
     mechanism: Mechanism,
     data_len: usize,
 ) -> Result<usize, CK_RV> {
-    let request =
-        Request::Perform { token: token.name.clone(), mechanism, data: vec![1; data_len] };
+    let request = Request::Perform { key: key.name.clone(), mechanism, data: vec![1; data_len] };
     match tokens.execute(&request.encode()).await {
         Ok(Response::Output(signature)) => Ok(signature.len()),
         Ok(other) => panic!("{other:?}"),
@@ -76,26 +81,26 @@ async fn only_a_valid_request_reaches_the_cluster_and_a_disable_applies_at_once(
     let cluster = cluster_with_key();
     let tokens = open(cluster.clone()).await;
     let entries = cluster.domain.entries().len();
-    let token = describe(&tokens).await.remove(0);
-    assert_eq!(sign(&tokens, &token, ECDSA, 0).await, Err(CKR_DATA_LEN_RANGE));
-    assert_eq!(sign(&tokens, &token, ECDSA, 65).await, Err(CKR_DATA_LEN_RANGE));
+    let key = describe(&tokens).await.remove(0);
+    assert_eq!(sign(&tokens, &key, ECDSA, 0).await, Err(CKR_DATA_LEN_RANGE));
+    assert_eq!(sign(&tokens, &key, ECDSA, 65).await, Err(CKR_DATA_LEN_RANGE));
     let eddsa = Mechanism::plain(CKM_EDDSA);
-    assert_eq!(sign(&tokens, &token, eddsa, 32).await, Err(CKR_MECHANISM_INVALID));
+    assert_eq!(sign(&tokens, &key, eddsa, 32).await, Err(CKR_MECHANISM_INVALID));
     assert_eq!(cluster.domain.entries().len(), entries);
 
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Ok(64));
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Ok(64));
     assert_eq!(cluster.domain.entries().len(), entries + 1);
     cluster.disable("alias/ca");
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Err(CKR_FUNCTION_REJECTED));
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Err(CKR_FUNCTION_REJECTED));
     cluster.budget.set(0);
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Err(CKR_DEVICE_ERROR));
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Err(CKR_DEVICE_ERROR));
 }
 
 #[tokio::test]
 async fn a_token_keeps_its_key_when_the_alias_moves_and_the_next_agent_refuses_it() {
     let cluster = cluster_with_key();
     let tokens = open(cluster.clone()).await;
-    let token = describe(&tokens).await.remove(0);
+    let key = describe(&tokens).await.remove(0);
     tokens.check_aliases().await;
     assert_eq!(tokens.statuses(), ["pkcs11: ca is pkcs11:token=ca;object=ca"]);
 
@@ -109,30 +114,58 @@ async fn a_token_keeps_its_key_when_the_alias_moves_and_the_next_agent_refuses_i
     tokens.check_aliases().await;
     let status = tokens.statuses().remove(0);
     assert!(status.starts_with("warning") && status.contains(&new_key), "{status}");
-    assert_eq!(describe(&tokens).await.remove(0), token);
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Ok(64));
+    assert_eq!(describe(&tokens).await.remove(0), key);
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Ok(64));
     assert!(cluster.domain.last_entry().unwrap().resources.contains(&old_arn));
 
     let restarted = open(cluster.clone()).await;
-    assert_eq!(sign(&restarted, &token, ECDSA, 32).await, Err(CKR_KEY_HANDLE_INVALID));
+    assert_eq!(sign(&restarted, &key, ECDSA, 32).await, Err(CKR_KEY_HANDLE_INVALID));
     assert_eq!(cluster.count_entries("Sign"), 1);
 }
 
 #[tokio::test]
 async fn an_agent_starts_during_an_outage_or_with_a_disabled_key_and_gets_the_token_later() {
     let cluster = cluster_with_key();
-    let token = describe(&open(cluster.clone()).await).await.remove(0);
+    let key = describe(&open(cluster.clone()).await).await.remove(0);
     cluster.budget.set(0);
     let tokens = open(cluster.clone()).await;
     assert!(describe(&tokens).await.is_empty());
     cluster.budget.set(usize::MAX);
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Err(CKR_DEVICE_ERROR));
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Err(CKR_DEVICE_ERROR));
     tokens.load_missing().await;
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Ok(64));
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Ok(64));
 
     cluster.disable("alias/ca");
     let status = open(cluster.clone()).await.statuses().remove(0);
     assert!(status.contains("DisabledException"), "{status}");
+}
+
+#[tokio::test]
+async fn the_options_alone_fix_the_slots_and_the_serial_number_of_a_shared_token() {
+    let cluster = cluster_with_key();
+    let [ksk, zsk, disk] = ["SIGN_VERIFY", "SIGN_VERIFY", "KEY_AGREEMENT"]
+        .map(|usage| create_key(&cluster, "ECC_NIST_P256", usage));
+    let shared = |key: &str| option(key).in_token("dns").unwrap();
+    let options = vec![option("alias/ca"), shared(&ksk), option(&disk), shared(&zsk)];
+    let count_keys = |slots: &[Slot]| slots.iter().map(|it| it.keys.len()).collect::<Vec<_>>();
+
+    let tokens = Tokens::new(cluster.clone(), options.clone()).unwrap();
+    assert_eq!(count_keys(&describe_slots(&tokens).await), [0, 0, 0]);
+    tokens.load_missing().await;
+    let before = describe_slots(&tokens).await;
+    assert_eq!(count_keys(&before), [1, 2, 1]);
+    // A library of 0.4 gets each key that it can use.
+    assert_eq!(describe(&tokens).await, [&before[0].keys[..], &before[1].keys[..]].concat());
+
+    cluster.disable("alias/ca");
+    cluster.disable(&ksk);
+    let restarted = Tokens::new(cluster.clone(), options).unwrap();
+    restarted.load_missing().await;
+    let after = describe_slots(&restarted).await;
+    assert_eq!(count_keys(&after), [0, 1, 1]);
+    assert_eq!(after[1], Slot { keys: before[1].keys[1..].to_vec(), ..before[1].clone() });
+    assert_eq!(after[2], before[2]);
+    assert_eq!(sign(&restarted, &after[1].keys[0], ECDSA, 32).await, Ok(64));
 }
 
 /// Signs with another key than the requested one, like a key that has got new material.
@@ -160,8 +193,8 @@ async fn a_signature_of_another_key_never_reaches_the_program() {
     let cluster = cluster_with_key();
     let other_key = create_key(&cluster, "ECC_NIST_P256", "SIGN_VERIFY");
     let tokens = open(Arc::new(SwappedKey { cluster: cluster.clone(), other_key })).await;
-    let token = describe(&tokens).await.remove(0);
-    assert_eq!(sign(&tokens, &token, ECDSA, 32).await, Err(CKR_DEVICE_ERROR));
+    let key = describe(&tokens).await.remove(0);
+    assert_eq!(sign(&tokens, &key, ECDSA, 32).await, Err(CKR_DEVICE_ERROR));
     assert_eq!(cluster.count_entries("Sign"), 1);
 }
 
@@ -177,7 +210,7 @@ async fn an_unusable_key_or_chain_fails_the_check_and_disables_only_itself() {
     let cases = [
         (with_key("alias/missing"), "NotFoundException"),
         (with_key(&create_key(&cluster, "", "")), "give an asymmetric key"),
-        (with_key(&create_key(&cluster, "ECC_NIST_P256", "KEY_AGREEMENT")), "no mechanism"),
+        (with_key(&create_key(&cluster, "ML_DSA_44", "SIGN_VERIFY")), "no mechanism"),
         (vec![with_chain("ca.pem")], "for another public key"),
         (vec![with_chain("n1.key")], "is not a chain"),
         (vec![with_chain("deleted.pem")], "deleted.pem"),
@@ -198,7 +231,8 @@ fn flags_that_can_never_work_keep_the_agent_from_starting() {
     let cluster = cluster_with_key();
     let long = "alias/the-release-key-of-the-first-team";
     let cases = [
-        (vec![option(long), option(&format!("{long}-2"))], "would both have the token"),
+        (vec![option(long), option(&format!("{long}-2"))], "would both have the label"),
+        (vec![option("alias/ca"), option("alias/b").in_token("ca").unwrap()], "@ca after both"),
         (vec![option("alias/ca"); 65], "at most 64 keys"),
     ];
     for (options, problem) in cases {

@@ -15,9 +15,9 @@ pub(super) struct Pkcs11Args {
     /// /run/conclave-agent/pkcs11.sock; CONCLAVE_PKCS11_SOCKET names another.
     #[arg(long, value_name = "PATH", group = "address", requires = "pkcs11_key", help_heading = PKCS11)]
     pub(super) pkcs11_socket: Option<PathBuf>,
-    /// An asymmetric key to serve as a token; repeat for several. CHAIN is a PEM file that begins
-    /// with the key's certificate.
-    #[arg(long, value_name = "KEY[=CHAIN]", requires = "pkcs11_socket", help_heading = PKCS11)]
+    /// An asymmetric key to serve; repeat for several. Keys with the same TOKEN share a token, and
+    /// any other key has its own. CHAIN is a PEM file that begins with the key's certificate.
+    #[arg(long, value_name = "KEY[@TOKEN][=CHAIN]", requires = "pkcs11_socket", help_heading = PKCS11)]
     #[arg(value_parser = parse_key_option)]
     pub(super) pkcs11_key: Vec<KeyOption>,
 }
@@ -28,6 +28,11 @@ fn parse_key_option(text: &str) -> Result<KeyOption, String> {
         Some((key, chain)) => (key, Some(PathBuf::from(chain))),
         None => (text, None),
     };
+    let (key, token) = key.split_once('@').map_or((key, None), |(key, token)| (key, Some(token)));
     let key = parse_key(key).map_err(|_| "give the key's alias, id or ARN first".to_owned())?;
-    KeyOption::new(key, chain)
+    let option = KeyOption::new(key, chain)?;
+    match token {
+        Some(label) => option.in_token(label),
+        None => Ok(option),
+    }
 }

@@ -4,6 +4,7 @@ import hashlib
 import os
 import signal
 import socket
+import struct
 import threading
 import traceback
 from collections.abc import Callable
@@ -24,6 +25,7 @@ MESSAGE = b"release 1.0"
 DIGEST = hashlib.sha256(MESSAGE).digest()
 SHA_2 = (hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
 ECDSA = field(p11.CKM_ECDSA)
+POINT_FORMAT = (serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
 THREADS = 16
 
 
@@ -44,7 +46,9 @@ def check(rounds: int) -> None:
     ok("the library has no token without an agent, and then one for each key")
 
     signatures = sign_with_every_mechanism(sessions)
+    signatures += sign_messages(sessions)
     decrypt(sessions["oaep"])
+    derive(sessions)
     read_attributes(sessions)
     signatures += make_wrong_calls(sessions)
     signatures += share_between_threads_and_forks(library, slots["p256"], rounds)
@@ -58,6 +62,7 @@ def check(rounds: int) -> None:
     agent = restart_agent(SOCKET)
     sign_ecdsa(sessions["p256"])
     agent.wait_until(lambda: all(f"{label} has no token yet" in agent.output() for label in ("p384", "k256")))
+    in_child(lambda: start_afresh(library, slots, empty=("p384", "k256")))
     assert agent.stop() == 0
     assert result_of(sessions["p256"].sign, ECDSA, DIGEST) == Result.DEVICE_ERROR
     serve("p521", "p256")
@@ -78,9 +83,20 @@ def public_key(session: Session):
 
 def sign_ecdsa(session: Session, algorithm: hashes.HashAlgorithm = SHA_2[0]) -> None:
     raw = session.sign(ECDSA, hashlib.new(algorithm.name, MESSAGE).digest())
+    public_key(session).verify(encode_ecdsa(raw), MESSAGE, ec.ECDSA(algorithm))
+
+
+def encode_ecdsa(raw: bytes) -> bytes:
     half = len(raw) // 2
-    signature = utils.encode_dss_signature(int.from_bytes(raw[:half]), int.from_bytes(raw[half:]))
-    public_key(session).verify(signature, MESSAGE, ec.ECDSA(algorithm))
+    return utils.encode_dss_signature(int.from_bytes(raw[:half]), int.from_bytes(raw[half:]))
+
+
+def start_afresh(library: Library, slots: dict[str, int], empty: tuple[str, ...]) -> None:
+    library.call("Finalize", None)
+    library.call("Initialize", None)
+    assert library.slots() == {label: slot for label, slot in slots.items() if label not in empty}
+    assert library.numbers("GetSlotList", 0) == list(slots.values())
+    assert result_of(Session, library, slots[empty[0]]) == Result.TOKEN_NOT_PRESENT
 
 
 def sign_with_every_mechanism(sessions: dict[str, Session]) -> int:
@@ -102,6 +118,89 @@ def sign_with_every_mechanism(sessions: dict[str, Session]) -> int:
     return len(SHA_2) * (2 + len(curves)) + 1
 
 
+def sign_at_once(session: Session, mechanism: Field, message: bytes) -> bytes:
+    """Passes the message three times, as a program does that has to learn the size."""
+    session.call("SignInit", byref(mechanism), session.key)
+    session.call("Sign", message, len(message), None, byref(c_ulong()))
+    assert result_of(session.finish, "Sign", message, 1) == Result.BUFFER_TOO_SMALL
+    return session.finish("Sign", message)
+
+
+def sign_in_parts(session: Session, mechanism: Field, message: bytes) -> bytes:
+    session.call("SignInit", byref(mechanism), session.key)
+    for part in (message[:1], b"", message[1:]):
+        session.call("SignUpdate", part or None, len(part))
+    output, length = create_string_buffer(512), c_ulong()
+    assert result_of(session.call, "SignFinal", output, byref(length)) == Result.BUFFER_TOO_SMALL
+    session.call("SignFinal", output, byref(length))
+    return output.raw[: length.value]
+
+
+def sign_messages(sessions: dict[str, Session]) -> int:
+    rsa, curve = sessions["rsa"], sessions["p384"]
+    cases = ((sign_at_once, os.urandom(10_000)), (sign_in_parts, os.urandom(10_000)), (sign_at_once, b""))
+    for step, algorithm in enumerate(SHA_2):
+        salt_bytes = algorithm.digest_size
+        pss = field(p11.CKM_SHA256_RSA_PKCS_PSS + step, *p11.HASHES[algorithm.name], salt_bytes)
+        for sign, message in cases:
+            signature = sign(rsa, field(p11.CKM_SHA256_RSA_PKCS + step), message)
+            public_key(rsa).verify(signature, message, padding.PKCS1v15(), algorithm)
+            signature = sign(rsa, pss, message)
+            public_key(rsa).verify(signature, message, padding.PSS(padding.MGF1(algorithm), salt_bytes), algorithm)
+            signature = sign(curve, field(p11.CKM_ECDSA_SHA256 + step), message)
+            public_key(curve).verify(encode_ecdsa(signature), message, ec.ECDSA(algorithm))
+    allowed = struct.unpack("8L", rsa.attribute(p11.CKA_ALLOWED_MECHANISMS))
+    assert sorted(allowed) == rsa.library.numbers("GetMechanismList", rsa.slot)
+
+    other_hash = field(p11.CKM_SHA256_RSA_PKCS_PSS, *p11.HASHES["sha384"], 48)
+    assert result_of(rsa.sign, other_hash, MESSAGE) == Result.MECHANISM_PARAM_INVALID
+    assert result_of(sign_in_parts, curve, ECDSA, DIGEST) == Result.FUNCTION_NOT_SUPPORTED
+    wrong_calls = (
+        (("Sign", MESSAGE, 1, None, byref(c_ulong())), Result.OPERATION_ACTIVE),
+        (("SignUpdate", None, 1), Result.ARGUMENTS_BAD),
+        (("SignUpdate", MESSAGE, 1 << 62), Result.DATA_LEN_RANGE),
+    )
+    for call, expected in wrong_calls:
+        rsa.call("SignInit", byref(field(p11.CKM_SHA256_RSA_PKCS)), rsa.key)
+        rsa.call("SignUpdate", MESSAGE, len(MESSAGE))
+        assert result_of(rsa.call, *call) == expected
+        assert result_of(rsa.call, "SignFinal", None, byref(c_ulong())) == Result.OPERATION_NOT_INITIALIZED
+    ok("nine mechanisms hash a message, at once and in parts, and a lost part ends the signature")
+    return 3 * len(SHA_2) * len(cases)
+
+
+def derive(sessions: dict[str, Session]) -> None:
+    for label, octet_string in (("ecdh521", b"\4\x81\x85"), ("ecdh384", b"\4\x61"), ("ecdh256", b"\4\x41")):
+        observer = sessions[label]
+        session = Session(observer.library, observer.slot)
+        peer = ec.generate_private_key(public_key(session).curve)
+        secret = peer.exchange(ec.ECDH(), public_key(session))
+        point = peer.public_key().public_bytes(*POINT_FORMAT)
+        whole = session.derive(point)
+        short = session.derive(octet_string + point, field(p11.CKA_VALUE_LEN, 16))
+        assert [observer.attribute(p11.CKA_VALUE, handle) for handle in (whole, short)] == [secret, secret[-16:]]
+        assert result_of(sessions["p256"].attribute, p11.CKA_VALUE, whole) == Result.OBJECT_HANDLE_INVALID
+        session.call("DestroyObject", whole)
+        assert observer.find(p11.CKO_SECRET_KEY) == [short]
+        session.call("CloseSession")
+        assert result_of(observer.attribute, p11.CKA_VALUE, short) == Result.OBJECT_HANDLE_INVALID
+
+    for wrong in (b"", b"\4" + bytes(64), b"\2" + point[1:33], b"\4\x40" + point, bytes(5000)):
+        assert result_of(observer.derive, wrong) == Result.MECHANISM_PARAM_INVALID
+    assert result_of(lambda: observer.derive(point, kdf=2)) == Result.MECHANISM_PARAM_INVALID
+    assert result_of(sessions["p256"].derive, point) == Result.MECHANISM_INVALID
+    wrong_entries = (
+        (p11.bytes_field(p11.CKA_TOKEN, b"\1"), Result.TOKEN_WRITE_PROTECTED),
+        (p11.bytes_field(p11.CKA_SENSITIVE, b"\1"), Result.ATTRIBUTE_VALUE_INVALID),
+        (p11.bytes_field(p11.CKA_VALUE, secret), Result.ATTRIBUTE_TYPE_INVALID),
+        (field(p11.CKA_VALUE_LEN, 33), Result.TEMPLATE_INCONSISTENT),
+    )
+    for entry, expected in wrong_entries:
+        assert result_of(observer.derive, point, entry) == expected
+    assert len(audit("--action DeriveSharedSecret")) == 6
+    ok("ECDH agrees on three curves, a secret ends with its session, and no wrong call reaches the cluster")
+
+
 def decrypt(session: Session) -> None:
     for algorithm in (hashes.SHA1(), hashes.SHA256()):
         mechanism = field(p11.CKM_RSA_PKCS_OAEP, *p11.HASHES[algorithm.name], 1, 0, 0)
@@ -119,7 +218,7 @@ def decrypt(session: Session) -> None:
 
 def read_attributes(sessions: dict[str, Session]) -> None:
     session = sessions["p256"]
-    point = public_key(session).public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
+    point = public_key(session).public_bytes(*POINT_FORMAT)
     assert session.attribute(p11.CKA_EC_POINT) == b"\x04\x41" + point
     assert sessions["rsa"].attribute(p11.CKA_MODULUS) == public_key(sessions["rsa"]).public_numbers().n.to_bytes(256)
 
@@ -144,6 +243,7 @@ def make_wrong_calls(sessions: dict[str, Session]) -> int:
 
     sha1_info = bytes.fromhex("3021300906052b0e03021a05000414") + bytes(20)
     assert result_of(rsa.sign, field(p11.CKM_RSA_PKCS), sha1_info) == Result.DATA_INVALID
+    assert result_of(rsa.sign, field(p11.CKM_RSA_PKCS), DIGEST) == Result.DATA_INVALID
     long_salt = field(p11.CKM_RSA_PKCS_PSS, *p11.HASHES["sha256"], 222)
     assert result_of(rsa.sign, long_salt, DIGEST) == Result.MECHANISM_PARAM_INVALID
     assert result_of(rsa.sign, Field(p11.CKM_RSA_PKCS_PSS, None, 24), DIGEST) == Result.MECHANISM_PARAM_INVALID
@@ -151,7 +251,7 @@ def make_wrong_calls(sessions: dict[str, Session]) -> int:
     assert result_of(session.sign, ECDSA, bytes(65)) == Result.DATA_LEN_RANGE
     assert result_of(session.call, "SignInit", byref(ECDSA), rsa.key) == Result.KEY_HANDLE_INVALID
     assert result_of(session.call, "SignInit", None, session.key) == Result.ARGUMENTS_BAD
-    assert result_of(session.call, "DestroyObject", session.key) == Result.FUNCTION_NOT_SUPPORTED
+    assert result_of(session.call, "DestroyObject", session.key) == Result.TOKEN_WRITE_PROTECTED
     for data, data_len, expected in ((None, 32, Result.ARGUMENTS_BAD), (DIGEST, 1 << 63, Result.DATA_LEN_RANGE)):
         session.call("SignInit", byref(ECDSA), session.key)
         assert result_of(session.call, "Sign", data, data_len, None, byref(length)) == expected

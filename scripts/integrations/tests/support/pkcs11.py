@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from integrations import debian_root
 from integrations.harness.cluster import audit, conclave, start_agent
 from integrations.harness.processes import REPOSITORY, Server, Variables, run
 from integrations.tests.support.pkcs11_library import LIBRARY
@@ -19,6 +20,9 @@ KEYS = {
     "k256": ("ECC_SECG_P256K1", "SIGN_VERIFY"),
     "ed25519": ("ECC_NIST_EDWARDS25519", "SIGN_VERIFY"),
     "oaep": ("RSA_2048", "ENCRYPT_DECRYPT"),
+    "ecdh256": ("ECC_NIST_P256", "KEY_AGREEMENT"),
+    "ecdh384": ("ECC_NIST_P384", "KEY_AGREEMENT"),
+    "ecdh521": ("ECC_NIST_P521", "KEY_AGREEMENT"),
 }
 
 
@@ -36,7 +40,7 @@ def create_keys(*aliases: str, env: Variables | None = None) -> dict[str, str]:
 
 
 def serve(*keys: str, flags: str = "", env: Variables | None = None) -> Server:
-    """Starts an agent. Each key has the form KEY[=CHAIN]."""
+    """Starts an agent. Each key has the form KEY[@TOKEN][=CHAIN]."""
     Path(SOCKET).parent.mkdir(exist_ok=True)
     options = " ".join(f"--pkcs11-key {key}" for key in keys)
     return start_agent(f"--pkcs11-socket {SOCKET} {options} {flags}", SOCKET, env)
@@ -57,9 +61,21 @@ def register_with_p11_kit() -> None:
     (modules / "conclave.module").write_text(text.replace(INSTALLED_LIBRARY, library_path()))
 
 
-def engine_key(label: str) -> str:
+def enter_debian_13() -> None:
+    """Continues the lane on Debian 13, with the files of Conclave's package."""
+    packaged = REPOSITORY / "scripts/packaging/files"
+    files = {
+        "/usr/bin/conclave": Path("bin/conclave").resolve(),
+        INSTALLED_LIBRARY: Path(library_path()),
+        "/usr/share/p11-kit/modules/conclave.module": packaged / "conclave.module",
+        "/usr/lib/systemd/system/conclave-agent.service": packaged / "conclave-agent.service",
+    }
+    debian_root.enter(files)
+
+
+def engine_key(label: str, token: str = "") -> str:
     """The options with which OpenSSL's commands name a token's key."""
-    return f"-engine pkcs11 -keyform engine -key 'pkcs11:token={label};object={label}'"
+    return f"-engine pkcs11 -keyform engine -key 'pkcs11:token={token or label};object={label}'"
 
 
 def self_sign(label: str, options: str = "") -> None:

@@ -17,8 +17,8 @@ CRASHES = ("crashed", "timeout", "crash_limited", "child_crash", "child_timeout"
 CAUSES = {
     "(CK_RV|got) CKR_FUNCTION_NOT_SUPPORTED|Got 0x00000054": "the test needs a function that the library lacks",
     "::test_(public_session_no_private_keys|open_session_is_public)": "a key is visible without a login",
-    "::test_(has_(hash|symmetric)_mechanisms|aes_mechanism_(available|present))": "the token has no hash and no AES",
-    "::test_(mechanism_count_reasonable|report_all_mechanisms)": "the token lists only the two mechanisms of its key",
+    "::test_(has_(hash|symmetric)_mechanisms|aes_mechanism_(available|present))": "the token has no C_Digest and no AES",
+    "::test_(mechanism_count_reasonable|report_all_mechanisms)": "the token lists only the mechanisms of its key",
 }
 
 

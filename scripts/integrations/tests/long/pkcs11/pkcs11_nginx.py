@@ -35,7 +35,14 @@ def main() -> None:
     cluster = Cluster()
     with Guide("docs/integrations/pkcs11.md") as guide:
         guide.replace(INSTALLED_LIBRARY, library_path())
-        guide.follow()
+        for heading in ("OpenSSL", "Knot, with two keys in one token"):
+            guide.leave_to("scripts/integrations/tests/long/pkcs11/pkcs11_debian_13.py", heading)
+        guide.follow("Start the agent", "OpenSSL's engine", "SSH", "Java", "nginx")
+    check_nginx(cluster)
+
+
+def check_nginx(cluster: Cluster) -> None:
+    """Needs the files from the guide."""
     config = Path("nginx.conf").read_text()
     for old, new in LANE_SETTINGS.items():
         assert old in config, f"the guide's nginx.conf lacks `{old}`"
@@ -44,7 +51,7 @@ def main() -> None:
 
     # The socket inherits the workers' group from its folder.
     folder = Path(SOCKET).parent
-    folder.mkdir()
+    folder.mkdir(exist_ok=True)
     shutil.chown(folder, group="www-data")
     folder.chmod(0o2755)
     run("conclave key create --alias www --spec RSA_2048 --usage SIGN_VERIFY")
@@ -82,7 +89,8 @@ def main() -> None:
 
 
 def start_nginx() -> Server:
-    nginx = Server("nginx", f"nginx -e stderr -p {Path.cwd()} -c nginx.conf -g 'daemon off; pid /run/nginx.pid;'")
+    command = f"nginx -e stderr -p {Path.cwd()} -c nginx.conf -g 'daemon off; pid /run/nginx.pid;'"
+    nginx = Server("nginx", command, {"OPENSSL_CONF": str(Path("openssl.cnf").resolve())})
     nginx.wait_until(lambda: listens(PORT))
     return nginx
 

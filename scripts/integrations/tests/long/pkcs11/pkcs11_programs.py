@@ -38,11 +38,12 @@ def main() -> None:
     issue("rsa", "code")
     Path("chain.pem").write_text(Path("code.pem").read_text() + Path("rsa.pem").read_text())
     agent.stop()
-    agent = serve("rsa=rsa.pem", "p256=chain.pem")
+    # The first slot is empty, and the second has both keys.
+    agent = serve("missing", "rsa@java=rsa.pem", "p256@java=chain.pem")
     signatures += 2 + sign_jars()
 
     run("conclave key disable rsa")
-    assert attempt(f"openssl req -new {engine_key('rsa')} -subj /CN=late").returncode != 0
+    assert attempt(f"openssl req -new {engine_key('rsa', 'java')} -subj /CN=late").returncode != 0
     agent.wait_until(lambda: "cannot use rsa: DisabledException" in agent.output())
     assert (entries := count_entries("Sign")) == signatures, f"{entries} entries for {signatures} signatures"
     ok(f"a disabled key signs nothing, and the {signatures} signatures before have as many audit entries")
@@ -94,8 +95,12 @@ def use_pkcs11_tool() -> int:
         run(f"{tool} --token-label oaep --decrypt --mechanism RSA-PKCS-OAEP --hash-algorithm {name}")
         assert Path("output").read_text() == name
     assert count_entries("Decrypt") == 2
-    ok("pkcs11-tool signs with Ed25519, and decrypts OAEP with SHA-1 and SHA-256")
-    return 1
+    large = os.urandom(100_000)
+    Path("input").write_bytes(large)
+    run(f"{tool} --token-label rsa --sign --mechanism SHA256-RSA-PKCS")
+    public_key("rsa").verify(Path("output").read_bytes(), large, padding.PKCS1v15(), hashes.SHA256())
+    ok("pkcs11-tool signs with Ed25519 and with RSA in parts, and decrypts OAEP with SHA-1 and SHA-256")
+    return 2
 
 
 def use_p11_kit() -> int:
@@ -109,9 +114,9 @@ def use_p11_kit() -> int:
 
 def sign_jars() -> int:
     provider = "-keystore NONE -storetype PKCS11 -storepass any -addprovider SunPKCS11 -providerArg java.cfg"
-    cases = ((0, "rsa", "SHA256withRSA"), (0, "rsa", "RSASSA-PSS"), (1, "p256", "SHA256withECDSA"))
-    for position, alias, algorithm in cases:
-        Path("java.cfg").write_text(f"name = conclave\nlibrary = {library_path()}\nslotListIndex = {position}\n")
+    cases = (("rsa", "SHA256withRSA"), ("rsa", "RSASSA-PSS"), ("p256", "SHA256withECDSA"))
+    Path("java.cfg").write_text(f"name = conclave\nlibrary = {library_path()}\nslotListIndex = 1\n")
+    for alias, algorithm in cases:
         with zipfile.ZipFile("app.jar", "w") as jar:
             jar.writestr("release.txt", MESSAGE)
         run(f"jarsigner {provider} -sigalg {algorithm} app.jar {alias}")

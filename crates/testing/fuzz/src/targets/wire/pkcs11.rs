@@ -7,7 +7,9 @@ use conclave_agent::{CallError, Cluster};
 use conclave_crypto::{SeededEntropy, SigningKey};
 use conclave_pkcs11_wire::{Request, Response};
 use conclave_proto::v1;
-use cryptoki_sys::{CKM_RSA_PKCS, CKM_RSA_PKCS_OAEP, CKM_RSA_PKCS_PSS, CKR_FUNCTION_REJECTED};
+use cryptoki_sys::{
+    CKM_ECDH1_DERIVE, CKM_RSA_PKCS, CKM_RSA_PKCS_OAEP, CKM_RSA_PKCS_PSS, CKR_FUNCTION_REJECTED,
+};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use prost::Message;
@@ -22,7 +24,9 @@ pub(crate) const PKCS11_RESPONSE: Target =
 /// The keys have fixed values, so that the seeds of one process fit the tokens of another.
 static TOKENS: LazyLock<Tokens> = LazyLock::new(|| {
     let option = |name| KeyOption::new(format!("alias/{name}"), None).expect("a valid alias");
-    let options = ["sign", "decrypt", "p256", "ed25519"].map(option).into();
+    let shared = |name| option(name).in_token("shared").expect("a valid label");
+    let options =
+        vec![option("sign"), option("decrypt"), shared("p256"), shared("ecdh"), option("ed25519")];
     let tokens = Tokens::new(Arc::new(RefusingCluster), options).expect("the labels differ");
     let problems = tokens.check().now_or_never().expect("the cluster answers at once");
     assert!(problems.is_empty(), "{problems:?}");
@@ -41,19 +45,22 @@ fn run_request(input: &[u8]) -> bool {
 }
 
 fn requests() -> Vec<Vec<u8>> {
-    let Response::Tokens(tokens) = describe() else { unreachable!("Describe returns tokens") };
+    let Response::Slots(slots) = describe(&Request::DescribeSlots) else {
+        unreachable!("the request asks for slots")
+    };
     let sha256_info =
         b"\x30\x31\x30\x0d\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x01\x05\x00\x04\x20";
-    let mut requests = vec![Request::Describe.encode()];
-    for token in tokens {
-        for mechanism in token.mechanisms {
+    let mut requests = vec![Request::DescribeKeys.encode(), Request::DescribeSlots.encode()];
+    for key in slots.into_iter().flat_map(|slot| slot.keys) {
+        for mechanism in key.mechanisms {
             let data = match mechanism.kind {
                 CKM_RSA_PKCS => [&sha256_info[..], &[1; 32]].concat(),
                 CKM_RSA_PKCS_PSS => (0..mechanism.salt_len).map(|_| 1).collect(),
-                CKM_RSA_PKCS_OAEP => vec![1; token.output_len],
+                CKM_RSA_PKCS_OAEP => vec![1; key.output_len],
+                CKM_ECDH1_DERIVE => [&b"\x04\x41"[..], &p256_spki()[26..]].concat(),
                 _ => vec![1; 48],
             };
-            requests.push(Request::Perform { token: token.name.clone(), mechanism, data }.encode());
+            requests.push(Request::Perform { key: key.name.clone(), mechanism, data }.encode());
         }
     }
     requests
@@ -67,11 +74,12 @@ fn run_response(input: &[u8]) -> bool {
 
 fn responses() -> Vec<Vec<u8>> {
     let output = Response::Output(vec![1; 64].into());
-    [describe(), output, Response::Failure(CKR_FUNCTION_REJECTED)].map(|it| it.encode()).into()
+    let [keys, slots] = [Request::DescribeKeys, Request::DescribeSlots].map(|it| describe(&it));
+    [keys, slots, output, Response::Failure(CKR_FUNCTION_REJECTED)].map(|it| it.encode()).into()
 }
 
-fn describe() -> Response {
-    let response = TOKENS.execute(&Request::Describe.encode()).now_or_never();
+fn describe(request: &Request) -> Response {
+    let response = TOKENS.execute(&request.encode()).now_or_never();
     response.expect("Describe calls no node").expect("Describe never fails")
 }
 
@@ -95,6 +103,7 @@ impl Cluster for RefusingCluster {
             "alias/sign" => ("RSA_2048", "SIGN_VERIFY", rsa_spki()),
             "alias/decrypt" => ("RSA_2048", "ENCRYPT_DECRYPT", rsa_spki()),
             "alias/p256" => ("ECC_NIST_P256", "SIGN_VERIFY", p256_spki()),
+            "alias/ecdh" => ("ECC_NIST_P256", "KEY_AGREEMENT", p256_spki()),
             _ => {
                 let key = SigningKey::generate(&mut SeededEntropy::from_number(1));
                 let spki = key.expect("any seed is a key").verifying_key().to_spki();

@@ -5,32 +5,24 @@
 //! alignment nor the size of a count, and never turns the host's memory into a reference, because
 //! an input may overlap an output.
 
-use std::ffi::{c_int, c_void};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+mod boundary;
+mod memory;
+mod operations;
+
+use std::ffi::c_void;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use conclave_pkcs11_wire::{DATA_BYTES_MAX, Mechanism};
 use cryptoki_sys::*;
 
+use self::boundary::{catch, locked};
+use self::memory::{OutputBuffer, TEMPLATE_LEN_MAX, read, read_list, read_template, write};
 use crate::info;
-use crate::module::Module;
-use crate::operation::{Function, Progress, RequestedMechanism};
-use crate::search::{Criterion, read_attribute};
+use crate::search::read_attribute;
 use crate::state::{self, with_module};
 use crate::unsupported::UNSUPPORTED;
 
 const SOCKET_VARIABLE: &str = "CONCLAVE_PKCS11_SOCKET";
-/// Far more than PKCS#11 defines for any object.
-const TEMPLATE_LEN_MAX: usize = 256;
-/// The largest value in a search is a certificate.
-const CRITERION_BYTES_MAX: usize = 64 * 1024;
-
-// The crate libc lacks these two for Linux.
-const PTHREAD_CANCEL_DISABLE: c_int = 1;
-unsafe extern "C" {
-    safe fn pthread_setcancelstate(state: c_int, previous: &mut c_int) -> c_int;
-}
 
 static FUNCTIONS: CK_FUNCTION_LIST = CK_FUNCTION_LIST {
     C_Initialize: Some(initialize),
@@ -52,10 +44,14 @@ static FUNCTIONS: CK_FUNCTION_LIST = CK_FUNCTION_LIST {
     C_FindObjectsInit: Some(find_objects_init),
     C_FindObjects: Some(find_objects),
     C_FindObjectsFinal: Some(find_objects_final),
-    C_SignInit: Some(sign_init),
-    C_Sign: Some(sign),
-    C_DecryptInit: Some(decrypt_init),
-    C_Decrypt: Some(decrypt),
+    C_SignInit: Some(operations::sign_init),
+    C_Sign: Some(operations::sign),
+    C_SignUpdate: Some(operations::sign_update),
+    C_SignFinal: Some(operations::sign_final),
+    C_DecryptInit: Some(operations::decrypt_init),
+    C_Decrypt: Some(operations::decrypt),
+    C_DeriveKey: Some(operations::derive_key),
+    C_DestroyObject: Some(destroy_object),
     ..UNSUPPORTED
 };
 
@@ -104,7 +100,7 @@ unsafe extern "C" fn get_info(output: *mut CK_INFO) -> CK_RV {
 }
 
 unsafe extern "C" fn get_slot_list(
-    _with_token: CK_BBOOL,
+    only_with_token: CK_BBOOL,
     slots: *mut CK_SLOT_ID,
     count: *mut CK_ULONG,
 ) -> CK_RV {
@@ -113,15 +109,21 @@ unsafe extern "C" fn get_slot_list(
         if slots.is_null() {
             state::refresh_slots()?;
         }
-        let ids = with_module(|module| Ok(module.list_slots()))?;
+        let ids = with_module(|module| Ok(module.slots.list(only_with_token != 0)))?;
         // SAFETY: The host's contract.
         unsafe { OutputBuffer::new(slots, count) }?.fill(&ids)
     })
 }
 
 unsafe extern "C" fn get_slot_info(slot: CK_SLOT_ID, output: *mut CK_SLOT_INFO) -> CK_RV {
-    // SAFETY: The host's contract.
-    locked(|module| unsafe { write(output, module.describe_slot(slot)?) })
+    catch(|| {
+        // A host polls this function while it waits for a token.
+        if with_module(|module| Ok(module.slots.keys(slot) == Err(CKR_TOKEN_NOT_PRESENT)))? {
+            state::catch_up()?;
+        }
+        // SAFETY: The host's contract.
+        with_module(|module| unsafe { write(output, module.describe_slot(slot)?) })
+    })
 }
 
 unsafe extern "C" fn get_token_info(slot: CK_SLOT_ID, output: *mut CK_TOKEN_INFO) -> CK_RV {
@@ -135,7 +137,7 @@ unsafe extern "C" fn get_mechanism_list(
     count: *mut CK_ULONG,
 ) -> CK_RV {
     locked(|module| {
-        let kinds = info::list_mechanisms(module.token(slot)?);
+        let kinds = info::list_mechanisms(&module.slots.keys(slot)?);
         // SAFETY: The host's contract.
         unsafe { OutputBuffer::new(mechanisms, count) }?.fill(&kinds)
     })
@@ -147,7 +149,7 @@ unsafe extern "C" fn get_mechanism_info(
     output: *mut CK_MECHANISM_INFO,
 ) -> CK_RV {
     locked(|module| {
-        let description = info::describe_mechanism(module.token(slot)?, kind)?;
+        let description = info::describe_mechanism(&module.slots.keys(slot)?, kind)?;
         // SAFETY: The host's contract.
         unsafe { write(output, description) }
     })
@@ -233,18 +235,11 @@ unsafe extern "C" fn find_objects_init(
     template: *mut CK_ATTRIBUTE,
     count: CK_ULONG,
 ) -> CK_RV {
-    locked(|module| {
+    catch(|| {
+        state::catch_up()?;
         // SAFETY: The host's contract.
-        let attributes = unsafe { read_list(template, count, TEMPLATE_LEN_MAX) }?;
-        let mut criteria = Vec::new();
-        for attribute in attributes.ok_or(CKR_ARGUMENTS_BAD)? {
-            let bytes = attribute.pValue.cast::<u8>();
-            // SAFETY: The host's contract.
-            let value = unsafe { read_list(bytes, attribute.ulValueLen, CRITERION_BYTES_MAX) }?;
-            let value = value.ok_or(CKR_ATTRIBUTE_VALUE_INVALID)?;
-            criteria.push(Criterion { kind: attribute.type_, value });
-        }
-        module.begin_search(session, &criteria)
+        let criteria = unsafe { read_template(template, count) }?;
+        with_module(|module| module.begin_search(session, &criteria))
     })
 }
 
@@ -271,76 +266,8 @@ extern "C" fn find_objects_final(session: CK_SESSION_HANDLE) -> CK_RV {
     locked(|module| module.end_search(session))
 }
 
-/// Defines the two calls of an operation.
-macro_rules! operation {
-    ($function:expr, $init:ident, $run:ident) => {
-        unsafe extern "C" fn $init(
-            session: CK_SESSION_HANDLE,
-            mechanism: *mut CK_MECHANISM,
-            key: CK_OBJECT_HANDLE,
-        ) -> CK_RV {
-            locked(|module| {
-                // SAFETY: The host's contract.
-                let mechanism = unsafe { read_mechanism(mechanism) }?;
-                module.begin_operation(session, $function, &mechanism, key)
-            })
-        }
-
-        unsafe extern "C" fn $run(
-            session: CK_SESSION_HANDLE,
-            input: *mut CK_BYTE,
-            input_len: CK_ULONG,
-            output: *mut CK_BYTE,
-            output_len: *mut CK_ULONG,
-        ) -> CK_RV {
-            // SAFETY: The host's contract.
-            catch(|| unsafe { perform($function, session, input, input_len, output, output_len) })
-        }
-    };
-}
-
-operation!(Function::Sign, sign_init, sign);
-operation!(Function::Decrypt, decrypt_init, decrypt);
-
-/// Any error but a short buffer ends the operation.
-unsafe fn perform(
-    function: Function,
-    session: CK_SESSION_HANDLE,
-    input: *mut CK_BYTE,
-    input_len: CK_ULONG,
-    output: *mut CK_BYTE,
-    output_len: *mut CK_ULONG,
-) -> Result<(), CK_RV> {
-    let mut operation = with_module(|module| module.take_operation(session, function))?;
-    // SAFETY: The host's contract.
-    let input = unsafe { read_list(input, input_len, DATA_BYTES_MAX) }?;
-    let input = input.ok_or(function.length_error())?;
-    // SAFETY: The host's contract.
-    let buffer = unsafe { OutputBuffer::new(output, output_len) }?;
-    match operation.run(&input, buffer.capacity)? {
-        Progress::Finished(bytes) => buffer.fill(&bytes),
-        Progress::NeedsBuffer(len) => {
-            with_module(|module| module.resume_operation(session, operation))?;
-            buffer.report_len(len)
-        }
-    }
-}
-
-/// Also defers `pthread_cancel`, which would abort the host if it unwound a call that waits.
-fn catch(call: impl FnOnce() -> Result<(), CK_RV>) -> CK_RV {
-    let mut cancel_state = PTHREAD_CANCEL_DISABLE;
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &mut cancel_state);
-    let result = catch_unwind(AssertUnwindSafe(call));
-    pthread_setcancelstate(cancel_state, &mut 0);
-    match result {
-        Ok(Ok(())) => CKR_OK,
-        Ok(Err(code)) => code,
-        Err(_) => CKR_GENERAL_ERROR,
-    }
-}
-
-fn locked(call: impl FnOnce(&mut Module) -> Result<(), CK_RV>) -> CK_RV {
-    catch(|| with_module(call))
+extern "C" fn destroy_object(session: CK_SESSION_HANDLE, object: CK_OBJECT_HANDLE) -> CK_RV {
+    locked(|module| module.destroy_object(session, object))
 }
 
 /// The library always uses the locks of the system.
@@ -367,116 +294,4 @@ fn socket_from_environment() -> Option<PathBuf> {
     }
     // A server may change its directory later.
     std::path::absolute(std::env::var_os(SOCKET_VARIABLE)?).ok()
-}
-
-unsafe fn read_mechanism(pointer: *mut CK_MECHANISM) -> Result<RequestedMechanism, CK_RV> {
-    // SAFETY: The host's contract.
-    let mechanism = unsafe { read(pointer) }?;
-    let kind = mechanism.mechanism;
-    let parsed = match kind {
-        CKM_RSA_PKCS_PSS => {
-            // SAFETY: The host's contract, and PKCS#11 gives this type to the parameter.
-            let pss = unsafe { read_parameter::<CK_RSA_PKCS_PSS_PARAMS>(&mechanism) };
-            pss.map(|pss| Mechanism { kind, hash: pss.hashAlg, mgf: pss.mgf, salt_len: pss.sLen })
-        }
-        CKM_RSA_PKCS_OAEP => {
-            // SAFETY: The host's contract, and PKCS#11 gives this type to the parameter.
-            let oaep = unsafe { read_parameter::<CK_RSA_PKCS_OAEP_PARAMS>(&mechanism) };
-            // Hosts name an empty label with different values of `source`.
-            let oaep = oaep.filter(|oaep| oaep.ulSourceDataLen == 0);
-            oaep.map(|oaep| Mechanism { kind, hash: oaep.hashAlg, mgf: oaep.mgf, salt_len: 0 })
-        }
-        _ => (mechanism.ulParameterLen == 0).then_some(Mechanism::plain(kind)),
-    };
-    Ok(RequestedMechanism { kind, parsed })
-}
-
-unsafe fn read_parameter<T: Copy>(mechanism: &CK_MECHANISM) -> Option<T> {
-    if mechanism.ulParameterLen != size_of::<T>() as CK_ULONG {
-        return None;
-    }
-    // SAFETY: The host's contract, and the length is that of a `T`.
-    unsafe { read(mechanism.pParameter.cast::<T>()) }.ok()
-}
-
-unsafe fn read<T: Copy>(pointer: *mut T) -> Result<T, CK_RV> {
-    if pointer.is_null() {
-        return Err(CKR_ARGUMENTS_BAD);
-    }
-    // SAFETY: The host's contract, and the pointer is not null.
-    Ok(unsafe { pointer.read_unaligned() })
-}
-
-/// Copies a list of the host. Returns `None`, without reading, if it is longer than `len_max`.
-unsafe fn read_list<T: Copy>(
-    items: *mut T,
-    len: CK_ULONG,
-    len_max: usize,
-) -> Result<Option<Vec<T>>, CK_RV> {
-    if items.is_null() && len != 0 {
-        return Err(CKR_ARGUMENTS_BAD);
-    }
-    let Some(len) = usize::try_from(len).ok().filter(|len| *len <= len_max) else {
-        return Ok(None);
-    };
-    let mut list = Vec::with_capacity(len);
-    for index in 0..len {
-        // SAFETY: The host's contract, the pointer is not null, and `index` is below the length.
-        list.push(unsafe { items.add(index).read_unaligned() });
-    }
-    Ok(Some(list))
-}
-
-unsafe fn write<T: Copy>(pointer: *mut T, value: T) -> Result<(), CK_RV> {
-    if pointer.is_null() {
-        return Err(CKR_ARGUMENTS_BAD);
-    }
-    // SAFETY: The host's contract, and the pointer is not null.
-    unsafe { pointer.write_unaligned(value) };
-    Ok(())
-}
-
-/// A buffer of the host, with a length that goes in as the capacity and comes out as the size.
-struct OutputBuffer<T> {
-    items: *mut T,
-    len: *mut CK_ULONG,
-    /// `None` if the host only asks for the size.
-    capacity: Option<usize>,
-}
-
-impl<T: Copy> OutputBuffer<T> {
-    /// Both pointers must keep the host's contract for as long as the value lives.
-    unsafe fn new(items: *mut T, len: *mut CK_ULONG) -> Result<Self, CK_RV> {
-        if len.is_null() {
-            return Err(CKR_ARGUMENTS_BAD);
-        }
-        // Without a buffer, the length may be uninitialized.
-        if items.is_null() {
-            return Ok(Self { items, len, capacity: None });
-        }
-        // SAFETY: The host's contract.
-        let capacity = unsafe { read(len) }?;
-        Ok(Self { items, len, capacity: Some(usize::try_from(capacity).unwrap_or(usize::MAX)) })
-    }
-
-    /// Fails if the host has given a smaller buffer.
-    fn report_len(&self, len: usize) -> Result<(), CK_RV> {
-        // SAFETY: The condition of `new`.
-        unsafe { write(self.len, len as CK_ULONG) }?;
-        match self.capacity {
-            Some(capacity) if capacity < len => Err(CKR_BUFFER_TOO_SMALL),
-            _ => Ok(()),
-        }
-    }
-
-    fn fill(&self, items: &[T]) -> Result<(), CK_RV> {
-        self.report_len(items.len())?;
-        if self.capacity.is_some() {
-            for (index, item) in items.iter().enumerate() {
-                // SAFETY: The condition of `new`, and `report_len` has checked the capacity.
-                unsafe { self.items.add(index).write_unaligned(*item) };
-            }
-        }
-        Ok(())
-    }
 }

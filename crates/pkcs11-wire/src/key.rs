@@ -1,4 +1,4 @@
-//! The description of a token: one key of the cluster, as PKCS#11 shows it.
+//! The description of one key of the cluster, as PKCS#11 shows it.
 
 use cryptoki_sys::{
     CK_ATTRIBUTE_TYPE, CK_FLAGS, CK_MECHANISM_TYPE, CK_RSA_PKCS_MGF_TYPE, CK_ULONG,
@@ -7,12 +7,12 @@ use cryptoki_sys::{
 use crate::codec::{Reader, WireError, Writer};
 
 /// The number of keys that one agent serves.
-pub const TOKENS_MAX: usize = 64;
-/// The number of objects in a token.
+pub const KEYS_MAX: usize = 64;
+/// The number of objects of a key.
 pub const OBJECTS_MAX: usize = 16;
 /// The size of the label's field in `CK_TOKEN_INFO`.
 pub const LABEL_BYTES_MAX: usize = 32;
-/// The limit on the mechanisms of a token, the attributes of an object, and the numbers of a value.
+/// The limit on the mechanisms of a key, the attributes of an object, and the numbers of a value.
 const ITEMS_MAX: usize = 64;
 /// The largest value is a certificate.
 const VALUE_BYTES_MAX: usize = 64 * 1024;
@@ -21,16 +21,16 @@ const BYTES: CK_ULONG = 1;
 const NUMBERS: CK_ULONG = 2;
 const SENSITIVE: CK_ULONG = 3;
 
-/// A read-only token with one key pair.
+/// A key pair with its certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Token {
-    /// Names the token in a request.
-    pub name: TokenName,
+pub struct Key {
+    /// Names the key in a request.
+    pub name: KeyName,
     /// The size of the modulus or the curve.
     pub key_bits: CK_ULONG,
-    /// The length of a signature, or an upper bound for a plaintext.
+    /// The length of a signature or a shared secret, or an upper bound for a plaintext.
     pub output_len: usize,
-    /// The flags of every mechanism, with either `CKF_SIGN` or `CKF_DECRYPT`.
+    /// The flags of every mechanism, with one of `CKF_SIGN`, `CKF_DECRYPT` and `CKF_DERIVE`.
     pub mechanism_flags: CK_FLAGS,
     /// Every accepted combination of a mechanism and its parameters.
     pub mechanisms: Vec<Mechanism>,
@@ -38,10 +38,10 @@ pub struct Token {
     pub objects: Vec<Object>,
 }
 
-/// The identity of a token. It survives a restart of the agent only if the public key is the same.
+/// The identity of a key. It survives a restart of the agent only if the public key is the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenName {
-    /// At most [`LABEL_BYTES_MAX`] bytes.
+pub struct KeyName {
+    /// At most [`LABEL_BYTES_MAX`] bytes, and unique within the agent.
     pub label: String,
     /// The keys' `CKA_ID`: the SHA-256 of the SubjectPublicKeyInfo.
     pub id: [u8; 32],
@@ -87,10 +87,15 @@ pub enum Value {
     Sensitive,
 }
 
-impl Token {
+impl Key {
+    /// Whether the key has the mechanism, with any parameters.
+    pub fn has_mechanism(&self, kind: CK_MECHANISM_TYPE) -> bool {
+        self.mechanisms.iter().any(|mechanism| mechanism.kind == kind)
+    }
+
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         Ok(Self {
-            name: TokenName::read(reader)?,
+            name: KeyName::read(reader)?,
             key_bits: reader.read_number()?,
             output_len: reader.read_len(VALUE_BYTES_MAX)?,
             mechanism_flags: reader.read_number()?,
@@ -109,11 +114,9 @@ impl Token {
     }
 }
 
-impl TokenName {
+impl KeyName {
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
-        let label = str::from_utf8(reader.read_bytes(LABEL_BYTES_MAX)?);
-        let label = label.map_err(|_| WireError::Malformed)?.to_owned();
-        Ok(Self { label, id: reader.read_array()? })
+        Ok(Self { label: reader.read_text(LABEL_BYTES_MAX)?, id: reader.read_array()? })
     }
 
     pub(crate) fn write(&self, writer: &mut Writer) {
