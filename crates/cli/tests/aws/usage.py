@@ -176,7 +176,7 @@ def data_keys_are_wrapped():
 
 def data_key_pairs_are_wrapped():
     arn = created[SYMMETRIC]
-    specs = [*RSA, *CURVES, "ECC_NIST_EDWARDS25519", "ML_KEM_512", *ML_KEM]
+    specs = [*RSA, *CURVES, "ECC_NIST_EDWARDS25519", "ML_KEM_512", *ML_KEM, *ML_DSA]
     for spec in specs:
         what = f"GenerateDataKeyPair {spec}"
         arguments = {"KeyId": arn, "KeyPairSpec": spec, "EncryptionContext": CONTEXT}
@@ -276,9 +276,11 @@ def signatures_hold_outside():
 
 def ed25519_of_a_digest_holds(arn):
     message = b"hashed before"
-    signature = signed(arn, "ED25519_PH_SHA_512", hashlib.sha512(message).digest(), "DIGEST")
+    digest = hashlib.sha512(message).digest()
     key = ECC.import_key(spki(public_keys[arn]))
-    verifies("Ed25519ph", eddsa.new(key, "rfc8032").verify, SHA512.new(message), signature)
+    for message_type, sent in [("RAW", message), ("PRE_HASH", digest), ("DIGEST", digest)]:
+        signature = signed(arn, "ED25519_PH_SHA_512", sent, message_type)
+        verifies(f"Ed25519ph, {message_type}", eddsa.new(key, "rfc8032").verify, SHA512.new(message), signature)
 
 
 def macs_hold_on_other_nodes():

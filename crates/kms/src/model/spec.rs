@@ -179,11 +179,6 @@ impl KeySpec {
         )
     }
 
-    /// Whether GenerateDataKeyPair accepts the spec.
-    pub fn is_data_key_pair(self) -> bool {
-        self.is_asymmetric() && !matches!(self, Self::MlDsa44 | Self::MlDsa65 | Self::MlDsa87)
-    }
-
     /// Whether the spec is a value of AWS's deprecated `CustomerMasterKeySpec`.
     pub fn is_customer_master_key_spec(self) -> bool {
         !matches!(

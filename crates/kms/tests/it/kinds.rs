@@ -1,7 +1,7 @@
 //! Every kind of key can be created, works for its usage, and is refused for other usages.
 
 use crate::common::{self, Service, created};
-use conclave_crypto::{ecdh, rsa};
+use conclave_crypto::{Hash, ecdh, rsa};
 use conclave_kms::{
     AwsEnum, EncapsulationAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsage, Request,
 };
@@ -132,7 +132,9 @@ fn signs(service: &mut Service, spec: KeySpec, key: &str) {
     for algorithm in spec.signing_algorithms() {
         let mut forms = vec![("RAW", b"message".to_vec())];
         match algorithm.name() {
-            "ED25519_PH_SHA_512" => forms = vec![("DIGEST", vec![7; 64])],
+            "ED25519_PH_SHA_512" => {
+                forms.extend(["DIGEST", "PRE_HASH"].map(|it| (it, vec![7; 64])))
+            }
             "ED25519_SHA_512" => {}
             "ML_DSA_SHAKE_256" => forms.push(("EXTERNAL_MU", vec![7; 64])),
             name if name.ends_with("256") => forms.push(("DIGEST", vec![7; 32])),
@@ -305,12 +307,32 @@ fn incompatible_parameters_are_refused_as_in_aws() {
     assert_eq!(refusal_text(&rotated.reply.unwrap_err()), "UnsupportedOperationException: ");
 }
 
+#[test]
+fn every_message_type_of_ed25519ph_gives_the_same_signature() {
+    let mut service = Service::new();
+    let key = create_key(&mut service, KeySpec::EccNistEdwards25519, KeyUsage::SignVerify);
+    let digest = Hash::Sha512.digest(b"abc");
+    let mut signature = |algorithm: &str, message: &[u8], message_type: &str| {
+        let request = sign(&key, algorithm, message, message_type);
+        send::<v1::SignResponse>(&mut service, request).map(|it| it.signature)
+    };
+    let standard = signature("ED25519_PH_SHA_512", b"abc", "RAW").unwrap();
+    assert_ne!(signature("ED25519_SHA_512", b"abc", "RAW").unwrap(), standard);
+    for message_type in ["PRE_HASH", "DIGEST"] {
+        assert_eq!(signature("ED25519_PH_SHA_512", &digest, message_type).unwrap(), standard);
+    }
+    for other in ["ED25519_SHA_512", "ECDSA_SHA_512", "RSASSA_PSS_SHA_512", "ML_DSA_SHAKE_256"] {
+        let refusal = signature(other, &digest, "PRE_HASH").unwrap_err();
+        assert!(refusal.contains("MessageType PRE_HASH is not valid"), "{refusal}");
+    }
+}
+
 /// A pair works without the service, and Decrypt returns the private key.
 #[test]
 fn data_key_pairs_are_whole() {
     let mut service = Service::new();
     let key = service.key("");
-    for spec in KeySpec::ALL.iter().filter(|spec| spec.is_data_key_pair()) {
+    for spec in KeySpec::ALL.iter().filter(|spec| spec.is_asymmetric()) {
         if matches!(spec, KeySpec::Sm2 | KeySpec::Rsa3072 | KeySpec::Rsa4096) {
             continue;
         }
@@ -323,6 +345,9 @@ fn data_key_pairs_are_whole() {
         let decrypted: v1::DecryptResponse =
             send(&mut service, common::decrypt(&pair.private_key_ciphertext_blob)).unwrap();
         assert_eq!(decrypted.plaintext, pair.private_key_plaintext);
+        if matches!(spec, KeySpec::MlDsa44 | KeySpec::MlDsa65 | KeySpec::MlDsa87) {
+            assert_eq!(decrypted.plaintext.len(), 54, "PKCS#8 with only the seed, as in AWS");
+        }
         if *spec == KeySpec::Rsa2048 {
             let size = rsa::Size::Rsa2048;
             let private = rsa::DecryptingKey::from_pkcs8(size, &decrypted.plaintext).unwrap();

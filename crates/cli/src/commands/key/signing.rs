@@ -46,7 +46,8 @@ pub(crate) struct SignArgs {
     /// The AWS KMS signing algorithm: ECDSA_SHA_256, RSASSA_PSS_SHA_256, ED25519_SHA_512, …
     #[arg(long)]
     algorithm: String,
-    /// RAW (the message itself), DIGEST (its hash) or EXTERNAL_MU.
+    /// RAW (the message itself), DIGEST (its hash), PRE_HASH (its SHA-512, for Ed25519ph) or
+    /// EXTERNAL_MU (for ML-DSA).
     #[arg(long, value_name = "TYPE", default_value = "RAW")]
     message_type: String,
     /// The message; standard input by default.

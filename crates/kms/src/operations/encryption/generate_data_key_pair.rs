@@ -82,7 +82,7 @@ impl DataKeyPairParams {
             return Err(Invalid::Missing { field: "keyPairSpec" }.into());
         }
         let spec = KeySpec::parse("keyPairSpec", spec)?;
-        if !spec.is_data_key_pair() {
+        if !spec.is_asymmetric() {
             return Err(Invalid::NoDataKeyPair { spec: spec.name() }.into());
         }
         if spec == KeySpec::Sm2 {

@@ -14,18 +14,22 @@ use crate::params::SignedMessage;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum MessageType {
     Raw,
+    /// For Ed25519ph, AWS hashes such a digest again. Here it equals [`Self::PreHash`], because
+    /// existing signatures must still verify.
     Digest,
     ExternalMu,
+    PreHash,
 }
 
 impl AwsEnum for MessageType {
-    const ALL: &[Self] = &[Self::Raw, Self::Digest, Self::ExternalMu];
+    const ALL: &[Self] = &[Self::Raw, Self::Digest, Self::ExternalMu, Self::PreHash];
 
     fn name(self) -> &'static str {
         match self {
             Self::Raw => "RAW",
             Self::Digest => "DIGEST",
             Self::ExternalMu => "EXTERNAL_MU",
+            Self::PreHash => "PRE_HASH",
         }
     }
 }
@@ -59,12 +63,13 @@ impl SignatureParams {
         }
         let algorithm = SigningAlgorithm::parse("signingAlgorithm", algorithm)?;
         let fits = match message_type {
-            MessageType::Raw => algorithm != SigningAlgorithm::Ed25519PhSha512,
+            MessageType::Raw => true,
             MessageType::Digest => !matches!(
                 algorithm,
                 SigningAlgorithm::Ed25519Sha512 | SigningAlgorithm::MlDsaShake256
             ),
             MessageType::ExternalMu => algorithm == SigningAlgorithm::MlDsaShake256,
+            MessageType::PreHash => algorithm == SigningAlgorithm::Ed25519PhSha512,
         };
         if !fits {
             let (message_type, algorithm) = (message_type.name(), algorithm.name());
@@ -103,7 +108,7 @@ impl SignatureParams {
     fn input(&self) -> SigningInput<'_> {
         match self.message_type {
             MessageType::Raw => SigningInput::Message(self.message.bytes()),
-            MessageType::Digest | MessageType::ExternalMu => {
+            MessageType::Digest | MessageType::ExternalMu | MessageType::PreHash => {
                 SigningInput::Digest(self.message.bytes())
             }
         }
@@ -118,8 +123,8 @@ impl SignatureParams {
         match pair {
             KeyPair::RsaSign(key) => key.sign(rsa_scheme(self.algorithm), input),
             KeyPair::Ecdsa(key) => key.sign(input),
-            KeyPair::Ed25519(key) => match self.message_type {
-                MessageType::Raw => Ok(key.sign(self.message.bytes()).to_vec()),
+            KeyPair::Ed25519(key) => match self.algorithm {
+                SigningAlgorithm::Ed25519Sha512 => Ok(key.sign(self.message.bytes()).to_vec()),
                 _ => key.sign_prehashed(input).map(Into::into),
             },
             KeyPair::MlDsa(key) => key.sign(input),
@@ -136,8 +141,8 @@ impl SignatureParams {
         let verified = match public {
             VerifyingKeyRef::Rsa(key) => key.verify(rsa_scheme(self.algorithm), input, signature),
             VerifyingKeyRef::Ecdsa(key) => key.verify(input, signature),
-            VerifyingKeyRef::Ed25519(key) => match self.message_type {
-                MessageType::Raw => key
+            VerifyingKeyRef::Ed25519(key) => match self.algorithm {
+                SigningAlgorithm::Ed25519Sha512 => key
                     .verify(self.message.bytes(), signature)
                     .map_err(|_| VerifyError::BadSignature),
                 _ => key.verify_prehashed(input, signature),
