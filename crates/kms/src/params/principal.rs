@@ -6,6 +6,7 @@ use crate::model::key_ref::DomainInfo;
 use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::truncated;
 use crate::model::refusal::invalid::Invalid;
+use crate::model::refusal::principal::PrincipalProblem;
 
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
@@ -23,20 +24,10 @@ impl PrincipalRef {
         if text.is_empty() {
             return Err(Invalid::Missing { field }.into());
         }
-        let is_role = |text: &str| {
-            let path = text.strip_prefix("role/").filter(|path| is_role_path(path));
-            path.and_then(|path| path.rsplit('/').next()).is_some_and(is_role_name)
-        };
-        let is_valid = match split_arn(text) {
-            Some((_, name)) => {
-                is_role(name) || name.strip_prefix("user/").is_some_and(is_principal_name)
-            }
-            None => is_role(text) || is_principal_name(text),
-        };
-        if !is_valid {
-            return Err(Refusal::InvalidPrincipal { given: truncated(text) });
+        match find_problem(text) {
+            Some(problem) => Err(Refusal::InvalidPrincipal { given: truncated(text), problem }),
+            None => Ok(Self(text.to_owned())),
         }
-        Ok(Self(text.to_owned()))
     }
 
     /// Like [`Self::parse`], for a principal of a grant, which can also be a whole account.
@@ -58,7 +49,7 @@ impl PrincipalRef {
     /// The canonical form for records and responses. Refuses a principal of a different account.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> Result<String, Refusal> {
         match self.other_account(domain) {
-            Some(_) => Err(Refusal::InvalidPrincipal { given: self.as_given() }),
+            Some(_) => Err(self.refuse(PrincipalProblem::OtherAccount)),
             None => Ok(domain.identity_arn(&self.0)),
         }
     }
@@ -79,9 +70,36 @@ impl PrincipalRef {
         self.0.matches('/').count() > 1
     }
 
+    pub(crate) fn refuse(&self, problem: PrincipalProblem) -> Refusal {
+        Refusal::InvalidPrincipal { given: self.as_given(), problem }
+    }
+
     /// The form used in the request.
     pub(crate) fn as_given(&self) -> String {
         self.0.clone()
+    }
+}
+
+fn find_problem(text: &str) -> Option<PrincipalProblem> {
+    use PrincipalProblem as Problem;
+    let resource = split_arn(text).map(|(_, resource)| resource);
+    if let Some(path) = resource.unwrap_or(text).strip_prefix("role/") {
+        if !path.rsplit('/').next().is_some_and(is_role_name) {
+            return Some(Problem::RoleName);
+        }
+        return (!is_role_path(path)).then_some(Problem::RolePath);
+    }
+    let user = match resource {
+        Some("root") => return Some(Problem::WholeAccount),
+        Some(resource) => resource.strip_prefix("user/"),
+        None if text.starts_with("arn:aws:sts:") => return Some(Problem::Session),
+        None if text.starts_with("arn:") => return Some(Problem::ArnPrefix),
+        None => (!text.contains('/')).then_some(text),
+    };
+    match user {
+        None => Some(Problem::Form),
+        Some(name) if name.contains('/') => Some(Problem::UserPath),
+        Some(name) => (!is_principal_name(name)).then_some(Problem::UserName),
     }
 }
 

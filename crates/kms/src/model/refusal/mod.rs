@@ -14,6 +14,7 @@ pub(crate) mod journal;
 pub(crate) mod link;
 mod mapping;
 pub(crate) mod mark;
+pub(crate) mod principal;
 pub(crate) mod residency;
 pub(crate) mod stored_key;
 
@@ -30,6 +31,7 @@ use self::invalid::{Invalid, InvalidTags, MaterialError};
 use self::journal::JournalRefusal;
 use self::link::LinkRefusal;
 use self::mark::MarkRefusal;
+use self::principal::PrincipalProblem;
 use self::residency::ResidencyRefusal;
 use self::stored_key::StoredKeyRefusal;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
@@ -253,11 +255,8 @@ pub enum Refusal {
     PolicyLockoutAfterTemporaryRole,
     #[error("No such policy exists: a key's only policy is named 'default'")]
     UnknownPolicy,
-    #[error(
-        "ARN does not refer to a valid principal: '{given}'; give a principal's name, \
-         role/NAME, or the ARN of a user or a role"
-    )]
-    InvalidPrincipal { given: String },
+    #[error("ARN does not refer to a valid principal: '{given}'; {problem}")]
+    InvalidPrincipal { given: String, problem: PrincipalProblem },
     #[error(
         "A grant for a role with a path needs feature level {}: '{given}'. Omit the path, or ask an \
          operator to run `conclave upgrade finalize`",

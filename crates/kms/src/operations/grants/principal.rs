@@ -1,5 +1,6 @@
 //! The principals that the grants of a key can name.
 
+use crate::model::refusal::principal::PrincipalProblem;
 use crate::operations::prelude::*;
 use crate::params::PrincipalRef;
 
@@ -16,9 +17,11 @@ pub(super) fn resolve_principal(
         Some(id) => (txn.account_with_id(id), txn.knows_account(id)?),
         None => (txn.account(), true),
     };
-    let given = principal.as_given();
-    if !is_known || principal.is_account() && account == owner {
-        return Err(Refusal::InvalidPrincipal { given }.into());
+    if !is_known {
+        return Err(principal.refuse(PrincipalProblem::UnknownAccount).into());
     }
-    Ok(txn.domain.identity_arn(&given))
+    if principal.is_account() && account == owner {
+        return Err(principal.refuse(PrincipalProblem::OwnAccount).into());
+    }
+    Ok(txn.domain.identity_arn(&principal.as_given()))
 }

@@ -142,3 +142,32 @@ fn invalid_grants_are_refused_with_the_reason() {
     }
     assert_eq!(service.page(list(&key)).grants.len(), 2, "refusals and dry runs create no grant");
 }
+
+#[test]
+fn a_refused_grantee_or_retiring_principal_gets_its_own_reason() {
+    let mut service = Service::new();
+    let key = service.key("");
+    let iam = |resource: &str| arn("uma").replace("user/uma", resource);
+    for (principal, reason) in [
+        ("Uma".to_owned(), "without capitals"),
+        (iam("user/Uma"), "without capitals"),
+        (iam("user/uma@example.com"), "the name of a user"),
+        (iam("user/team/uma"), "users have no paths"),
+        (iam("role/a,b"), "the name of a role"),
+        (iam("role/a!/b"), "the path of the role"),
+        (iam("root"), "the key's own account"),
+        (iam("group/team"), "the ARN of a user or a role"),
+        (iam("assumed-role/app/job").replace(":iam:", ":sts:"), "a single session"),
+        (arn("uma").replace(":aws:", ":aws-cn:"), "must begin with arn:aws:iam::"),
+        (arn("uma").replace("00001", "1"), "12 digits"),
+        (arn("uma").replace("00001", "00002"), "no such account"),
+    ] {
+        let as_grantee = create(&key, &principal, &["Encrypt"]);
+        let good = create(&key, "uma", &["Encrypt"]);
+        let as_retiring = v1::CreateGrantRequest { retiring_principal: principal, ..good };
+        for request in [as_grantee, as_retiring] {
+            let text = service.reply_text("ada", request);
+            assert!(text.starts_with("InvalidArnException: ") && text.contains(reason), "{text}");
+        }
+    }
+}
