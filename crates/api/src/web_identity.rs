@@ -40,6 +40,11 @@ impl AdmittedToken {
             SessionTerms::parse(request).inspect_err(|_| service.count_unauthenticated())?;
         let token = verify_token(service, connection.remote, &request.web_identity_token).await?;
         let operation = AssumeRole { terms, token };
+        if !service.look_up(|ctx| Ok(operation.is_role_allowed(ctx))).map_err(hide_reason)? {
+            let token = &request.web_identity_token;
+            return Err(refuse_token(service, connection.remote, token, TokenError::UnlistedRole));
+        }
+        operation.session_name().inspect_err(|_| service.count_unauthenticated())?;
         let find_quota = || service.look_up(|ctx| operation.find_quota(ctx)).map_err(hide_reason);
         let mut quota = find_quota()?;
         if matches!(quota, RoleQuota::Stranger(_)) {

@@ -67,7 +67,7 @@ pub fn parse_assume_role(body: &[u8]) -> Result<AssumeRoleWithWebIdentityRequest
             return Err(invalid(&format!("{repeated} is given twice")));
         }
     }
-    let required = ["RoleArn", "RoleSessionName", "WebIdentityToken"];
+    let required = ["RoleArn", "WebIdentityToken"];
     match required.into_iter().find(|name| !names.contains(*name)) {
         Some(missing) => Err(invalid(&format!("{missing} is missing"))),
         None => Ok(request),

@@ -104,6 +104,7 @@ pub mod identity {
     pub use crate::model::identity::issuer::{Issuer, IssuerTerms};
     pub use crate::model::identity::key_set::{Jwk, KEY_SET_BYTES_MAX, KeySet};
     pub use crate::model::identity::key_source::KeySource;
+    pub use crate::model::identity::restrictions::{MalformedClaim, find_session_name};
     pub use crate::model::identity::session::{Session, is_own_grant};
     pub use crate::model::identity::token::{TOKEN_BYTES_MAX, TokenError, VerifiedToken};
     pub use crate::model::identity::trust::{TRUSTS_MAX, check_trust};

@@ -9,6 +9,7 @@ use base64::{
 };
 use conclave_client::SessionCredentials;
 use conclave_crypto::{Key, SystemEntropy, sha256};
+use conclave_kms::identity::find_session_name;
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
 use conclave_transport::{
     Outbound, OutboundError, OutboundLimits, OutboundSetupError, Resolver, explain_foreign_status,
@@ -198,7 +199,7 @@ fn redirect_uri(origin: &Origin) -> String {
 async fn assume_role(domain: &Domain, role: String, token: String) -> Result<Session, CallError> {
     let request = AssumeRoleWithWebIdentityRequest {
         role_arn: role,
-        role_session_name: "console".to_owned(),
+        role_session_name: find_session_name(&token).unwrap_or_else(|| "console".to_owned()),
         web_identity_token: token,
         duration_seconds: None,
     };

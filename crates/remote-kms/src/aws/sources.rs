@@ -3,6 +3,7 @@
 use std::env;
 use std::path::Path;
 
+use conclave_kms::identity::find_session_name;
 use conclave_transport::OutboundResponse;
 use http::{Request, StatusCode};
 use url::form_urlencoded::Serializer;
@@ -66,7 +67,8 @@ async fn from_sts(
     node: &str,
 ) -> Result<AwsCredentials, KmsError> {
     let token = read_token(token_file).await?;
-    let session: String = format!("conclave-{node}").chars().take(SESSION_NAME_LEN_MAX).collect();
+    let session = find_session_name(&token)
+        .unwrap_or_else(|| format!("conclave-{node}").chars().take(SESSION_NAME_LEN_MAX).collect());
     let form = Serializer::new(String::new())
         .extend_pairs([
             ("Action", "AssumeRoleWithWebIdentity"),

@@ -27,6 +27,7 @@ def main():
     check_causes(cluster, issuer)
     kms = check_boto3(cluster, issuer)
     session = check_command_line(cluster, issuer)
+    check_restrictions(cluster, issuer, session)
     check_grpc(cluster)
     check_policies(cluster, kms)
     check_nested_claims(cluster, issuer)
@@ -186,6 +187,23 @@ def check_command_line(cluster, issuer):
     refused("conclave certificate renew", "needs the certificate of a principal", env)
     ok("the command line uses keys, and reads the status and the audit log, without a certificate")
     return env
+
+
+def check_restrictions(cluster: Cluster, issuer: Issuer, env: dict[str, str | None]) -> None:
+    def restricted(**claims: object) -> str:
+        return issuer.token(**{f"https://aws.amazon.com/{name}": value for name, value in claims.items()})
+
+    login = "conclave login --role app --out restricted"
+    for token, cause in [(restricted(roles=[ROLES + "b"]), "does not list"), (restricted(session_duration=1), "900")]:
+        assert assume(cluster, token) == "400 InvalidIdentityToken"
+        refused(login, cause, env, token)
+    token = restricted(roles=[ROLES + "app"], role_session_name="build-17")
+    assert assume(cluster, token) == "400 ValidationError"
+    assert assume(cluster, token, RoleSessionName=None) == "200 ok"
+    assert assume(cluster, issuer.token(), RoleSessionName=None) == "400 ValidationError"
+    assert json.loads(run(f"{login} --output json", env, token))["arn"].endswith("/app/build-17")
+    refused(f"{login} --session-name other", "names the session 'build-17'", env, token)
+    ok("the issuer's restrictions hold for STS and for the command line")
 
 
 def check_grpc(cluster):

@@ -41,7 +41,8 @@ class Issuer:
 def assume(cluster, token, more="", **changes):
     """Posts the form once. Returns the status with the code of an error."""
     form = {"Action": "AssumeRoleWithWebIdentity", "RoleArn": ROLES + "app", "RoleSessionName": "test"}
-    body = urlencode(form | {"WebIdentityToken": token} | changes) + more
+    form |= {"WebIdentityToken": token} | changes
+    body = urlencode({name: value for name, value in form.items() if value is not None}) + more
     headers = {"Content-Type": "application/x-www-form-urlencoded"}
     response = send("POST", f"https://{cluster.nodes[0].sigv4}/", body.encode(), headers, cluster.ca)
     assert token.encode() not in response.body

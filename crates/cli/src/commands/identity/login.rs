@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_input::{Input, Limit};
-use conclave_kms::identity::TOKEN_BYTES_MAX;
+use conclave_kms::identity::{TOKEN_BYTES_MAX, find_session_name};
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
 use serde_json::json;
 
@@ -29,9 +29,9 @@ pub(crate) struct LoginArgs {
     /// The life of the credentials, from 15m; by default an hour, within the limit of the trust.
     #[arg(long, value_parser = parse_seconds)]
     duration: Option<u32>,
-    /// A label for the audit log.
-    #[arg(long, value_name = "NAME", default_value = "conclave")]
-    session_name: String,
+    /// A label for the audit log; by default the name that the token prescribes, or `conclave`.
+    #[arg(long, value_name = "NAME")]
+    session_name: Option<String>,
 }
 
 pub(crate) async fn run(app: &App, args: LoginArgs) -> Result<(), CliError> {
@@ -39,11 +39,13 @@ pub(crate) async fn run(app: &App, args: LoginArgs) -> Result<(), CliError> {
     session_file::require_replaceable(&args.out)?;
     let text = Input::open_or_stdin(args.token_file.as_deref())?
         .text(Limit::new("a token", TOKEN_BYTES_MAX))?;
+    // A JWT has no white space, so a token that an editor has wrapped works too.
+    let token: String = text.split_whitespace().collect();
+    let session_name = args.session_name.or_else(|| find_session_name(&token));
     let request = AssumeRoleWithWebIdentityRequest {
         role_arn: args.role,
-        role_session_name: args.session_name,
-        // A JWT has no white space, so a token that an editor has wrapped works too.
-        web_identity_token: text.split_whitespace().collect(),
+        role_session_name: session_name.unwrap_or_else(|| "conclave".to_owned()),
+        web_identity_token: token,
         duration_seconds: args.duration.map(|seconds| seconds.try_into().unwrap_or(i32::MAX)),
     };
     let reply = app.wait("logging in", client.assume_role_with_web_identity(request)).await?;

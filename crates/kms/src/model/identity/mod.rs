@@ -10,6 +10,7 @@ pub(crate) mod following;
 pub(crate) mod issuer;
 pub(crate) mod key_set;
 pub(crate) mod key_source;
+pub(crate) mod restrictions;
 pub(crate) mod session;
 pub(crate) mod text;
 pub(crate) mod token;

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::claim::ClaimName;
 use super::issuer::{Issuer, IssuerKey};
+use super::restrictions::{MalformedClaim, ROLES_CLAIM, Restrictions};
 use super::text::{is_plain, to_plain};
 
 /// The longest token, as in AWS STS.
@@ -63,6 +64,13 @@ pub enum TokenError {
     Early,
     #[error("The token's subject must have 1 to 255 printable ASCII characters")]
     Subject,
+    #[error(transparent)]
+    Claim(#[from] MalformedClaim),
+    #[error(
+        "The token's claim {ROLES_CLAIM} does not list the exact ARN of the requested role; choose \
+         a listed role, or get another token"
+    )]
+    UnlistedRole,
 }
 
 /// The claims of a genuine and current token for our audience.
@@ -72,6 +80,7 @@ pub struct VerifiedToken {
     pub(crate) issuer_key_id: u64,
     pub(crate) subject: String,
     pub(crate) expires_ms: u64,
+    pub(crate) restrictions: Restrictions,
     other_claims: BTreeMap<String, Value>,
 }
 
@@ -165,6 +174,7 @@ impl VerifiedToken {
             issuer_key_id: key.id,
             subject: claims.sub,
             expires_ms: to_ms(claims.exp),
+            restrictions: Restrictions::parse(&claims.other)?,
             other_claims: claims.other,
         })
     }

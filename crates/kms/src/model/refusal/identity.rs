@@ -62,6 +62,10 @@ pub enum IdentityRefusal {
     NotTrusted { principal: String, role: String },
     #[error("The requested DurationSeconds exceeds {max}, the limit of the trust")]
     DurationTooLong { max: u32 },
+    #[error("RoleSessionName is missing, and the token does not name the session")]
+    SessionNameMissing,
+    #[error("The token names the session '{claimed}'; pass exactly this RoleSessionName, or none")]
+    SessionNameDiffers { claimed: String },
     #[error("The credentials of '{principal}' have ended, because {cause}; get new credentials")]
     Ended { principal: String, cause: &'static str },
     #[error("Temporary credentials cannot perform {action}; use the certificate of a principal")]
@@ -93,6 +97,8 @@ impl IdentityRefusal {
             | Self::NotApproved { .. }
             | Self::OutdatedApproval { .. }
             | Self::DurationTooLong { .. }
+            | Self::SessionNameMissing
+            | Self::SessionNameDiffers { .. }
             | Self::NeedsPrincipal { .. } => false,
         }
     }
@@ -105,6 +111,8 @@ impl IdentityRefusal {
             Self::KeySourceCa(_)
             | Self::KeysAndSource
             | Self::NotFollowed { .. }
+            | Self::SessionNameMissing
+            | Self::SessionNameDiffers { .. }
             | Self::OutdatedFetch { .. } => Exception::Validation,
             Self::BeyondTerms { .. } => Exception::InvalidState,
             Self::SharedAudience { .. } => Exception::AlreadyExists,

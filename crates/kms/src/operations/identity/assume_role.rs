@@ -17,6 +17,7 @@ use crate::engine::reads::CallerAccount;
 use crate::engine::request::{Request, RequestKind};
 use crate::model::identity::diagnosis::HiddenCause;
 use crate::model::identity::issuer::Issuer;
+use crate::model::identity::restrictions::is_session_name;
 use crate::model::identity::session::{SessionToken, quota_name};
 use crate::model::identity::text::require;
 use crate::model::identity::token::VerifiedToken;
@@ -36,7 +37,8 @@ pub struct SessionTerms {
     /// `None` for a bare name, which means a role of the first account.
     account: Option<AccountId>,
     role: String,
-    name: String,
+    /// `None` leaves the name to the token.
+    name: Option<String>,
     duration_seconds: Option<u32>,
 }
 
@@ -52,15 +54,14 @@ impl SessionTerms {
         let role = parts.filter(|_| account.is_some()).map_or(role_arn.as_str(), |(_, role)| role);
         let rule = "write arn:aws:iam::ACCOUNT:role/NAME, without a path";
         require(is_role_name(role), "RoleArn", role_arn, rule)?;
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
-        let is_name = (2..=64).contains(&name.len()) && name.bytes().all(is_allowed);
+        let is_name = name.is_empty() || is_session_name(name);
         require(is_name, SESSION_NAME, name, "write 2 to 64 of A-Z, a-z, 0-9 and +=,.@_-")?;
         let duration = request.duration_seconds.map(|it| check_duration("durationSeconds", it));
         Ok(Self {
             role_arn: role_arn.clone(),
             account,
             role: role.to_owned(),
-            name: name.clone(),
+            name: (!name.is_empty()).then(|| name.clone()),
             duration_seconds: duration.transpose()?,
         })
     }
@@ -85,6 +86,29 @@ pub enum RoleQuota {
 }
 
 impl AssumeRole {
+    /// Whether the token's issuer allows the role. The answer reveals nothing about roles or trusts.
+    pub fn is_role_allowed(&self, ctx: &RequestContext<'_>) -> bool {
+        let Self { terms, token } = self;
+        match terms.account {
+            Some(_) => token.restrictions.allows_role(&terms.role_arn),
+            None => token.restrictions.allows_role(&ctx.domain.role_arn(&terms.role)),
+        }
+    }
+
+    /// The name of the session, from the request or the token.
+    ///
+    /// # Errors
+    /// If neither has a name, or they disagree.
+    pub fn session_name(&self) -> Result<&str, Refusal> {
+        match (&self.terms.name, &self.token.restrictions.session_name) {
+            (Some(given), Some(claimed)) if given != claimed => {
+                Err(IdentityRefusal::SessionNameDiffers { claimed: claimed.clone() }.into())
+            }
+            (Some(name), _) | (None, Some(name)) => Ok(name.as_str()),
+            (None, None) => Err(IdentityRefusal::SessionNameMissing.into()),
+        }
+    }
+
     /// Chooses the rate limit, from the node's own records.
     ///
     /// # Errors
@@ -138,7 +162,11 @@ impl AssumeRole {
         let Some(issuer) = issuer.filter(|it| it.admits_logins(txn.now_ms)) else {
             return Ok(None);
         };
-        let is_our_role = role_arn == role || *role_arn == txn.domain.role_arn(role);
+        let our_arn = txn.domain.role_arn(role);
+        if !token.restrictions.allows_role(&our_arn) {
+            return Ok(None);
+        }
+        let is_our_role = role_arn == role || *role_arn == our_arn;
         if !is_our_role || token.expires_ms <= txn.now_ms || txn.reads.role(role)?.is_none() {
             return Ok(None);
         }
@@ -152,11 +180,12 @@ impl AssumeRole {
     }
 
     fn duration_seconds(&self, max: u32) -> Result<u32, IdentityRefusal> {
-        match self.terms.duration_seconds {
-            None => Ok(DURATION_SECONDS_DEFAULT.min(max)),
-            Some(seconds) if seconds <= max => Ok(seconds),
-            Some(_) => Err(IdentityRefusal::DurationTooLong { max }),
-        }
+        let seconds = match self.terms.duration_seconds {
+            None => DURATION_SECONDS_DEFAULT.min(max),
+            Some(seconds) if seconds <= max => seconds,
+            Some(_) => return Err(IdentityRefusal::DurationTooLong { max }),
+        };
+        Ok(seconds.min(self.token.restrictions.duration_seconds_max.unwrap_or(seconds)))
     }
 }
 
@@ -179,7 +208,7 @@ impl Operation for AssumeRole {
         audit.add_role(&self.terms.role);
         describe_issuer(audit, &self.token.issuer);
         audit.put("RoleArn", &self.terms.role_arn);
-        audit.put(SESSION_NAME, &self.terms.name);
+        audit.put_non_empty(SESSION_NAME, self.session_name().unwrap_or_default());
         audit.put_non_empty("TokenId", self.token.id().unwrap_or_default());
         for (name, value) in self.token.identifying_claims() {
             audit.put_non_empty(&format!("Token.{name}"), &value);
@@ -201,6 +230,7 @@ impl ReadOperation for AssumeRole {
             txn.entry.decided_by = vec!["clients:held".to_owned()];
             return Err(Refusal::ClientsHeld.into());
         }
+        let name = self.session_name()?;
         let seconds = self.duration_seconds(trust.duration_seconds_max)?;
         let issuer = with_valid_session_key(txn, issuer)?;
         let secret_access_key = URL_SAFE_NO_PAD.encode(random_bytes::<SECRET_RANDOM_BYTES>(txn));
@@ -210,7 +240,7 @@ impl ReadOperation for AssumeRole {
             expires_ms: txn.now_ms + u64::from(seconds) * 1000,
             subject: token.subject.clone(),
             role: terms.role.clone(),
-            name: terms.name.clone(),
+            name: name.to_owned(),
             trust_id: trust.id,
             trusted_subject: trust.subject.clone(),
             issuer_key_id: token.issuer_key_id,
@@ -230,7 +260,7 @@ impl ReadOperation for AssumeRole {
             access_key_id: session.access_key_id,
             secret_access_key,
             expiration_ms: session.expires_ms,
-            assumed_role_arn: assumed_role_arn(&txn.domain.account, &terms.role, &terms.name),
+            assumed_role_arn: assumed_role_arn(&txn.domain.account, &terms.role, name),
             principal,
             subject: session.subject,
             provider: issuer.terms.url.clone(),

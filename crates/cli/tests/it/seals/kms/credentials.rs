@@ -4,6 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
 use super::mock_aws::{MockAws, SESSION_TOKEN};
 use super::{KmsKey, assert_has, check_warnings, write_private, write_seal};
 use crate::harness::{conclave, run, spare_node};
@@ -85,6 +88,12 @@ fn credentials_come_from_the_named_source_and_from_no_other() {
         setup.assert_works("source = 'instance-metadata', endpoint = 'URL'", "OFINSTANCE");
     assert_has(&requests[0], "PUT /latest/api/token");
     assert_has(&requests[2], "x-aws-ec2-metadata-token: metadata-token\r\n");
+
+    let parts =
+        [r#"{"alg":"RS256"}"#, r#"{"https://aws.amazon.com/role_session_name":"pod"}"#, "x"];
+    let naming_token = parts.map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+    fs::write(setup.dir.path().join("token"), naming_token).unwrap();
+    assert_has(&setup.assert_works(sts, "OFSTS")[0], "&RoleSessionName=pod&");
 
     let file = setup.dir.path().join("credentials");
     let assert_fails = |source: &str, reason: &str| {

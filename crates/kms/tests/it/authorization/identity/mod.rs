@@ -7,6 +7,7 @@ mod claim_names;
 mod following;
 mod formats;
 mod key_sets;
+mod restrictions;
 mod sessions;
 mod tokens;
 

@@ -9,7 +9,7 @@ use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::{Key, aead};
 use conclave_kms::identity::{
     FetchedKeys, HiddenCause, IdentityChange, KeySet, MissingKey, SessionTerms, VerifiedToken,
-    find_session, read_issuers,
+    find_session, find_session_name, read_issuers,
 };
 use conclave_kms::{Cache, RequestContext};
 use conclave_proto::record;
@@ -97,6 +97,7 @@ fn web_token(input: &[u8]) -> bool {
         let error = verify(forged).expect_err("a token needs the issuer's signature");
         let HiddenCause { details, .. } = HiddenCause::of_token(forged, &issuers, error);
         assert!(details.len() < 2_048 && !details.contains(char::is_control), "{details:?}");
+        assert!(find_session_name(forged).is_none_or(|name| name.is_ascii() && name.len() <= 64));
         for missing in MissingKey::find(forged, &issuers, NOW_MS) {
             assert!(!missing.kid.unwrap_or_default().contains(char::is_control));
         }
