@@ -66,13 +66,28 @@ impl AttemptChannel {
         path: PathAndQuery,
         message: Request<Bytes>,
     ) -> Result<Response<Bytes>, Status> {
+        self.into_ready().await?.unary(message, path, BytesCodec).await
+    }
+
+    /// Like [`Self::unary`], but builds the message only when a connection is ready to take it.
+    pub(crate) async fn unary_deferred(
+        self,
+        path: PathAndQuery,
+        build: Request<impl FnOnce() -> Bytes + Send + 'static>,
+    ) -> Result<Response<Bytes>, Status> {
+        // On the wire, a stream of one message is a unary call.
+        let request = build.map(std::iter::once_with).map(futures::stream::iter);
+        self.into_ready().await?.client_streaming(request, path, BytesCodec).await
+    }
+
+    async fn into_ready(self) -> Result<Grpc<Self>, Status> {
         let mut grpc = Grpc::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         grpc.ready()
             .await
             .map_err(|error| Status::unknown(format!("the connection failed: {error}")))?;
-        grpc.unary(message, path, BytesCodec).await
+        Ok(grpc)
     }
 }
 

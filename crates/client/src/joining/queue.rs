@@ -58,6 +58,10 @@ impl Attempt {
         self.channel.unary(path, self.request).await
     }
 
+    fn gate(&self) -> &SendGate {
+        &self.channel.1
+    }
+
     fn encode(&self) -> Vec<u8> {
         let request_id = self.request.metadata().get(REQUEST_ID).and_then(|id| id.to_str().ok());
         let call = JoinedCall {
@@ -137,24 +141,25 @@ impl NodeQueue {
 
     async fn send_batch(&self, mut batch: Vec<Waiter>) {
         batch.retain(|waiter| !waiter.outcome.is_closed());
-        // Once an attempt has passed its gate, its caller assumes that it may have been executed. A
-        // lone attempt can still be withdrawn while it waits for a connection.
-        if batch.len() > 1 {
-            batch.retain(|waiter| waiter.attempt.channel.1.pass());
-        }
         if batch.len() < 2 {
             return return_attempts(batch);
         }
-        let calls = batch.iter().map(|waiter| waiter.attempt.encode()).collect();
-        let mut request = Request::new(Bytes::from(JoinedRequest { calls }.encode_to_vec()));
+        let calls: Vec<_> =
+            batch.iter().map(|it| (it.attempt.gate().clone(), it.attempt.encode())).collect();
+        let mut request = Request::new(move || encode_batch(calls));
         // The node refuses a delayed batch by the time in the headers of its oldest attempt.
         *request.metadata_mut() = batch[0].attempt.request.metadata().clone();
         let channel = AttemptChannel(batch[0].attempt.channel.0.clone(), SendGate::default());
+        let path = PathAndQuery::from_static(BATCH_PATH);
         let response = tokio::select! {
             biased;
-            response = channel.unary(PathAndQuery::from_static(BATCH_PATH), request) => response,
+            response = channel.unary_deferred(path, request) => response,
             () = until_abandoned(&mut batch) => return,
         };
+        if response.is_ok() {
+            // The results are only those of the attempts that were sent.
+            batch.retain(|waiter| waiter.attempt.gate().pass());
+        }
         match response.and_then(|response| decode_results(response.into_inner(), batch.len())) {
             Ok(results) => {
                 for (waiter, result) in batch.into_iter().zip(results) {
@@ -199,6 +204,13 @@ fn pack(waiters: Vec<Waiter>) -> Vec<Vec<Waiter>> {
     batches
 }
 
+/// Passes the gates, and leaves out the withdrawn calls. It runs only once there is a connection,
+/// because from then on, each caller must assume that its call may have been executed.
+fn encode_batch(calls: Vec<(SendGate, Vec<u8>)>) -> Bytes {
+    let calls = calls.into_iter().filter_map(|(gate, call)| gate.pass().then_some(call)).collect();
+    JoinedRequest { calls }.encode_to_vec().into()
+}
+
 fn return_attempts(batch: Vec<Waiter>) {
     for Waiter { attempt, outcome, .. } in batch {
         let _ = outcome.send(Outcome::Returned(attempt));
@@ -229,4 +241,18 @@ fn to_attempt_result(result: JoinedResult) -> AttemptResult {
         response.metadata_mut().insert(REVISION, revision);
     }
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_is_either_in_the_batch_or_withdrawn() {
+        let calls = [1, 2, 3].map(|byte| (SendGate::default(), vec![byte]));
+        assert!(calls[1].0.withdraw());
+        let sent = JoinedRequest::decode(encode_batch(calls.to_vec())).unwrap();
+        assert_eq!(sent.calls, [[1], [3]]);
+        assert_eq!(calls.map(|(gate, _)| gate.withdraw()), [false, true, false]);
+    }
 }

@@ -193,14 +193,16 @@ async fn a_caller_that_leaves_takes_no_neighbour_along() {
     assert_eq!(scene.take_received(), ["a+b"]);
 }
 
-/// Two calls take the slots, and the third waits alone.
+/// Two calls take the slots. A third waits alone, and more make a batch.
 #[tokio::test]
-async fn a_lone_waiter_that_was_never_sent_has_a_known_outcome() {
+async fn a_call_that_was_never_sent_has_a_known_outcome() {
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = frozen.local_addr().unwrap().to_string().parse().unwrap();
-    let client = JoiningClient::new(Cluster::new("c1").client(&[&endpoint], 100));
-    let calls =
-        ["a", "b", "c"].map(|id| client.call_aws(id.parse().unwrap(), request("Encrypt", id)));
-    let outcomes: Vec<_> = join_all(calls).await.into_iter().map(describe).collect();
-    assert_eq!(outcomes, ["Unreachable"; 3]);
+    for count in [3, 20] {
+        let client = JoiningClient::new(Cluster::new("c1").client(&[&endpoint], 100));
+        let call = |_| client.call_aws("a".parse().unwrap(), request("Encrypt", ""));
+        for outcome in join_all((0..count).map(call)).await {
+            assert_eq!(describe(outcome), "Unreachable");
+        }
+    }
 }
