@@ -82,6 +82,10 @@ impl Failure {
             | (_, "RequestTimeout" | "BadDigest" | "OperationAborted") => {
                 (Transient, "the store is busy or broken; try again later")
             }
+            // S3 passes on the errors of the KMS that encrypts the bucket, with the status 400.
+            (_, code) if code.contains("Throttl") => {
+                (Transient, "the store or its KMS limits the rate of requests; try again later")
+            }
             (403 | 409, _) => {
                 (Denied, "check the rights of the credentials, and the bucket's policy and locks")
             }

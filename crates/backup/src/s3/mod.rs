@@ -153,8 +153,8 @@ impl S3Storage {
                 if matches!(failure.kind, FailureKind::Denied | FailureKind::Unsupported) =>
             {
                 // The response to HEAD has no body, and so does not name the cause.
-                let cause = client.get_range(&path, 0..1).await.err().map(Failure::from);
-                return Err(cause.unwrap_or(failure).into());
+                with_retries(|| client.get_range(&path, 0..1)).await?;
+                with_retries(|| client.head(&path)).await?.size
             }
             Err(failure) => return Err(failure.into()),
         };
@@ -179,7 +179,13 @@ impl S3Storage {
         else {
             return upload(&self.client, &path, &mut content).await;
         };
-        let refusal = match upload(checksum_client, &path, &mut content).await {
+        let mut outcome = upload(checksum_client, &path, &mut content).await;
+        if outcome.as_ref().is_err_and(is_unsupported) {
+            // A passing fault can have the same status, and must not turn the checksums off.
+            content.rewind().await?;
+            outcome = upload(checksum_client, &path, &mut content).await;
+        }
+        let refusal = match outcome {
             Err(error) if is_unsupported(&error) => error,
             outcome => return outcome,
         };

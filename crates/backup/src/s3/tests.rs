@@ -91,6 +91,21 @@ async fn a_store_that_refuses_checksums_is_asked_once() {
 }
 
 #[tokio::test]
+async fn a_passing_400_fails_nothing_and_keeps_the_checksums() {
+    for (count, code) in [(2, "KMS.ThrottlingException"), (1, "IncompleteBody")] {
+        let store = Store::start();
+        let s3 = open(&store, &[]);
+        fail_first(&store, count, Response::error(400, code));
+        write(&s3, b"first").await.unwrap();
+        fail_first(&store, count, Response::error(400, code));
+        assert_eq!(read(&s3, OBJECT).await.unwrap(), b"first");
+        // Such a bucket refuses an upload without a checksum.
+        store.bucket().has_object_lock = true;
+        s3.write("audit/2.seg", Cursor::new(b"second")).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_failed_upload_leaves_no_parts() {
     let store = Store::start();
     store.bucket().set_rule(|request| {
