@@ -325,6 +325,7 @@ RELEASE = [
             Check("sources", f"{step('book').command}; {RUNNER_TESTS}; {SOURCES}", uses_binary=False),
             Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False),
             step("dependencies"),
+            Check("aws-models", "scripts/checks/aws-models", uses_binary=False),
             Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests both --filterset '{OTHER_TESTS}'"),
             step("neighbours"),
             Check("sizes", run_in_turn(LARGE)),
