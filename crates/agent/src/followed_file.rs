@@ -32,6 +32,7 @@ pub(crate) struct FollowedFile<T> {
     path: PathBuf,
     role: FileRole<T>,
     load: Arc<Loader<T>>,
+    list_flaws: fn(&T) -> &[String],
     state: RwLock<FileState<T>>,
 }
 
@@ -49,17 +50,18 @@ impl<T: Send + Sync + 'static> FollowedFile<T> {
         load: impl Fn(&Path) -> Result<T, SetupError> + Send + Sync + 'static,
     ) -> Self {
         let state = RwLock::new(FileState { content: None, error: None });
-        Self { path, role, load: Arc::new(load), state }
+        Self { path, role, load: Arc::new(load), list_flaws: |_| &[], state }
+    }
+
+    /// Also reports the parts that the loader has left out.
+    pub(crate) fn with_flaws(self, list_flaws: fn(&T) -> &[String]) -> Self {
+        Self { list_flaws, ..self }
     }
 
     /// Returns the file after its first read.
     pub(crate) async fn loaded(self) -> Self {
         self.reload().await;
         self
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
     }
 
     pub(crate) fn content(&self) -> Option<Arc<T>> {
@@ -95,6 +97,8 @@ impl<T: Send + Sync + 'static> FollowedFile<T> {
         if let Some(problem) = state.content.as_deref().and_then(inspect) {
             problems.push(format!("{protocol}: {} {problem}", self.path.display()));
         }
+        let flaws = state.content.as_deref().map(self.list_flaws).unwrap_or_default();
+        problems.extend(flaws.iter().map(|flaw| format!("{protocol}: {flaw}")));
         problems
     }
 

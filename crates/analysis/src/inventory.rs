@@ -46,6 +46,8 @@ pub struct InventoryKey {
     pub next_rotation_ms: Option<u64>,
     /// From the key's record, which outlives archived entries.
     pub last_use_ms: Option<u64>,
+    /// Clients may use these without any call.
+    pub stored_keys: u32,
     pub residency_rules: Vec<String>,
     /// The other domains with a copy.
     pub copies: Vec<String>,
@@ -55,6 +57,15 @@ pub struct InventoryKey {
 /// from Vault has the origin of its newest version, which Conclave has generated.
 pub fn has_imported_material(key: &KeyMetadata) -> bool {
     key.origin == "EXTERNAL" || key.transit.is_some()
+}
+
+/// A key's state for a table. The parent of stored keys must not look idle.
+pub fn with_stored_keys(state: &str, count: u32) -> String {
+    match count {
+        0 => state.to_owned(),
+        1 => format!("{state}, 1 stored key"),
+        _ => format!("{state}, {count} stored keys"),
+    }
 }
 
 impl InventoryKey {
@@ -84,6 +95,7 @@ impl InventoryKey {
             created_ms: key.creation_date_ms,
             age_days: now_ms.saturating_sub(key.creation_date_ms) / DAY_MS,
             versions: key.versions,
+            stored_keys: key.stored_key_count,
             rotation_days: rotation
                 .rotation_period_in_days
                 .filter(|_| rotation.key_rotation_enabled),
@@ -122,7 +134,7 @@ impl Inventory {
                 key_id(&key.arn).to_owned(),
                 key.aliases.join(", "),
                 key.spec.clone() + if key.imported { ", imported" } else { "" },
-                key.state.clone(),
+                with_stored_keys(&key.state, key.stored_keys),
                 key.age_days.to_string(),
                 key.rotation_days.map_or("off".to_owned(), |days| format!("{days} days")),
                 day(key.last_rotation_ms),

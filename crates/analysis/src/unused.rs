@@ -61,8 +61,8 @@ impl TooYoung {
     }
 }
 
-/// Leaves out the keys, grants and principals that are younger than the period. `model` has the keys
-/// of the inventory.
+/// Leaves out the keys, grants and principals that are younger than the period, and the parents of
+/// stored keys. `model` has the keys of the inventory.
 pub fn find_unused(
     model: &Model,
     inventory: &Inventory,
@@ -74,8 +74,8 @@ pub fn find_unused(
     let mut add = |kind, name: &str, holder: &str, detail: String| {
         items.push(UnusedItem { kind, name: name.to_owned(), holder: holder.to_owned(), detail });
     };
-    for key in inventory.keys.iter().filter(|it| it.last_use_ms.unwrap_or(it.created_ms) < since_ms)
-    {
+    let judged = inventory.keys.iter().filter(|key| key.stored_keys == 0);
+    for key in judged.filter(|it| it.last_use_ms.unwrap_or(it.created_ms) < since_ms) {
         let mut facts = key.aliases.clone();
         facts.push(key.state.clone());
         facts.push(
@@ -128,6 +128,7 @@ impl UnusedItem {
             items.iter().cloned().map(|it| [it.kind.to_owned(), it.name, it.holder, it.detail]);
         Table::new("Unused keys and rights", ["KIND", "NAME", "HOLDER", "DETAIL"], rows).with_notes(young.note().as_slice()).with_notes(&[
             "An unused key may still protect stored data. A role or a trust may be newer than the period.",
+            "A key with stored keys is never listed, and their clients may need their roles only when they start.",
         ])
     }
 }

@@ -204,6 +204,7 @@ export interface Key {
   usage: string;
   origin: string;
   imported: boolean;
+  stored_keys: number;
   created_ms: number;
   deletion_ms: number | null;
   tags: Pair[];
@@ -235,7 +236,15 @@ export interface Grant {
 }
 
 export type Version = { id: string | null; state: string | null; rotated_ms: number | null; cause: string | null };
-export type StoredKey = { id: string; name: string; type: string; state: string; created_ms: number };
+export interface StoredKey {
+  id: string;
+  external_id: string;
+  name: string;
+  type: string;
+  state: string;
+  created_ms: number;
+  last_read_ms: number;
+}
 export type UsageRow = {
   day: string;
   principal: string;

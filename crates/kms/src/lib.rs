@@ -91,7 +91,7 @@ pub mod journal {
 pub mod stored_keys {
     pub use crate::model::refusal::stored_key::StoredKeyRefusal;
     pub use crate::model::stored_key::{
-        STORED_KEYS_MAX, StoredKeyId, UNDELETE_DAYS, state_name, type_name,
+        STORED_KEYS_MAX, StoredKeyId, UNDELETE_DAYS, endangers_stored_keys, state_name, type_name,
     };
     pub use crate::operations::stored_keys::CONTEXT_NAME;
 }
@@ -166,6 +166,7 @@ pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::integration::IntegrationRefusal;
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
 pub use model::refusal::mark::MarkRefusal;
+pub use model::refusal::principal::PrincipalProblem;
 pub use model::spec::{KeySpec, KeyUsage, Origin, VERSIONS_MAX};
 pub use operations::admin::{AdminStep, ReadAudit};
 pub use operations::environment::any_environment;

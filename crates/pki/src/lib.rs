@@ -59,5 +59,5 @@ pub use tls::config::{
 };
 pub use tls::expired::watch_for_expired;
 pub use tls::foreign_server::load_foreign_server_tls;
-pub use tls::pinned::{PinError, PinnedKey};
+pub use tls::pinned::{PinError, PinFile, PinnedKey};
 pub use tls::verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

@@ -193,7 +193,7 @@ condition_keys! {
             "Seconds since the caller proved a second factor. Always set: 4294967295 without a second factor.";
         DaysSinceLastUse: "conclave:DaysSinceLastUse", Number, SINGLE,
             Only(&[&["kms:DisableKey", "kms:ScheduleKeyDeletion", "kms:DeleteImportedKeyMaterial"]]),
-            "Whole days since the last use of the key. Absent if the key was never used.";
+            "Whole days since the last use of the key. Absent if the key was never used. For a deletion, 0 while the key has stored keys.";
         Roles: "conclave:Roles", Text, LIST,
             Only(&[&["conclave:CreatePrincipal", "conclave:SetPrincipalRoles", "conclave:RequestRole"],
                    &["conclave:CreateEnrolmentToken"]]),

@@ -107,6 +107,9 @@ define_features! {
     ContinuousBackup: 23, "continuous backup";
     /// The audit log archives itself. An older node could not check the files, and as the leader would let the disks fill.
     AuditArchive: 24, "the audit archive";
+    /// External ids, reactivation and versioned listings. An older node would not find a stored key by its external id,
+    /// and would change one without a new version of the listing.
+    MovedStoredKeys: 25, "an external id or a reactivation of a stored key";
 }
 
 impl Feature {

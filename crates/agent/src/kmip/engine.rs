@@ -5,7 +5,7 @@ use std::sync::Arc;
 use conclave_input::time::now_ms;
 use zeroize::Zeroizing;
 
-use super::operations::{self, Context};
+use super::operations::{self, Context, RecentSearches};
 use super::parent::Parent;
 use super::wire::codes::Operation;
 use super::wire::{Failure, Item, Reason, Request, Response, Version};
@@ -14,6 +14,8 @@ use crate::cluster::Cluster;
 /// Answers KMIP requests with the stored keys of one parent.
 pub struct Engine {
     parent: Parent,
+    searches: RecentSearches,
+    ignores_credentials: bool,
 }
 
 /// The outcome of a request.
@@ -27,7 +29,17 @@ pub struct Reply {
 impl Engine {
     /// `parent` is the id, the ARN or an alias of a symmetric key.
     pub fn new(cluster: Arc<dyn Cluster>, parent: String) -> Self {
-        Self { parent: Parent::new(cluster, parent) }
+        Self {
+            parent: Parent::new(cluster, parent),
+            searches: RecentSearches::default(),
+            ignores_credentials: false,
+        }
+    }
+
+    /// Whether to serve requests with a password or a device's credential, which nobody checks.
+    #[must_use]
+    pub fn ignoring_credentials(self, ignores_credentials: bool) -> Self {
+        Self { ignores_credentials, ..self }
     }
 
     /// Why the parent cannot be used now, if so. The first success also fixes the key of an alias.
@@ -58,13 +70,13 @@ impl Engine {
     }
 
     async fn run_batch(&self, message: &Item, version: Version) -> Reply {
-        let request = match Request::parse(message) {
+        let request = match Request::parse(message, self.ignores_credentials) {
             Ok(request) => request,
             Err(failure) => return refuse(version, &failure),
         };
         let now = now_secs();
         let mut response = Response::new(version, now, &request);
-        let mut context = Context::new(&self.parent, version, now);
+        let mut context = Context::new(&self.parent, &self.searches, version, now);
         for item in &request.items {
             context.payload_bytes_max = response.payload_bytes_max();
             let result = operations::run(&mut context, item).await;
@@ -89,6 +101,6 @@ fn refuse(version: Version, failure: &Failure) -> Reply {
     Reply { bytes, failures: vec![format!("a request failed with {failure}")] }
 }
 
-fn now_secs() -> i64 {
+pub(super) fn now_secs() -> i64 {
     (now_ms() / 1000).cast_signed()
 }

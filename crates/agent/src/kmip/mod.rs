@@ -5,8 +5,10 @@
 //!
 //! `server` admits the pinned clients, `wire` parses, `engine` runs a batch, and `operations` calls
 //! the `parent`. `objects` translates between stored keys and KMIP's types and attributes.
+//! `import` is a client, which copies the objects of another server.
 
 mod engine;
+pub mod import;
 mod objects;
 mod operations;
 mod parent;

@@ -1,17 +1,17 @@
 //! The calls to the cluster, and the result reasons of its errors.
 //!
-//! No function repeats a call. The client does, under the same request id, so that a retry after a
+//! No function retries a call. The client does, under the same request id, so that a retry after a
 //! lost leader creates no second key.
 
 use std::sync::{Arc, OnceLock};
 
-use conclave_kms::stored_keys::CONTEXT_NAME;
+use conclave_kms::stored_keys::{CONTEXT_NAME, StoredKeyId};
 use conclave_proto::v1::update_stored_key_request::Change;
 use conclave_proto::{Exception, RefusalCause, v1};
 use zeroize::Zeroizing;
 
 use super::wire::{Failure, Reason};
-use crate::cluster::{CallError, Cluster};
+use crate::cluster::{CallError, Cluster, Operation};
 
 /// The key whose stored keys the agent serves.
 pub(super) struct Parent {
@@ -91,9 +91,8 @@ impl Parent {
     }
 
     pub(super) async fn fetch(&self, id: &str) -> Result<FetchedKey, CallError> {
-        let key_id = self.key_id().await?;
-        let request = v1::GetStoredKeyRequest { key_id, stored_key_id: id.to_owned() };
-        let response = self.cluster.call(request).await?;
+        let request = |key_id, stored_key_id| v1::GetStoredKeyRequest { key_id, stored_key_id };
+        let response = self.call_on(id, request).await?;
         let value = Zeroizing::new(response.value);
         Ok(FetchedKey { metadata: response.metadata.ok_or_else(CallError::malformed)?, value })
     }
@@ -107,30 +106,62 @@ impl Parent {
         self.cluster.call(request).await
     }
 
-    /// The metadata with the attributes. `id` must not be empty, which would mean any id.
+    /// The metadata with the attributes.
     pub(super) async fn describe(&self, id: &str) -> Result<v1::StoredKeyMetadata, Failure> {
-        assert!(!id.is_empty(), "the context refuses an empty id");
+        let found = self.find(id).await?;
+        found.ok_or_else(|| Reason::ItemNotFound.because("no object has this unique identifier"))
+    }
+
+    /// `id` must not be empty, which would mean any id.
+    pub(super) async fn find(&self, id: &str) -> Result<Option<v1::StoredKeyMetadata>, CallError> {
+        assert!(!id.is_empty(), "the callers refuse an empty id");
         let request = v1::ListStoredKeysRequest {
             stored_key_id: id.to_owned(),
             include_attributes: true,
             ..Default::default()
         };
-        let found = self.list(request).await?.stored_keys.pop();
-        found.ok_or_else(|| Reason::ItemNotFound.because("no object has this unique identifier"))
+        Ok(self.list(request).await?.stored_keys.pop())
     }
 
     /// Returns the index of the attribute, if the change is to one.
     pub(super) async fn update(&self, id: &str, change: Change) -> Result<u32, CallError> {
-        let key_id = self.key_id().await?;
-        let stored_key_id = id.to_owned();
-        let request = v1::UpdateStoredKeyRequest { key_id, stored_key_id, change: Some(change) };
-        Ok(self.cluster.call(request).await?.attribute_index)
+        let request = |key_id, stored_key_id| v1::UpdateStoredKeyRequest {
+            key_id,
+            stored_key_id,
+            change: Some(change.clone()),
+        };
+        Ok(self.call_on(id, request).await?.attribute_index)
     }
 
     pub(super) async fn destroy(&self, id: &str) -> Result<(), CallError> {
+        let request = |key_id, stored_key_id| v1::DestroyStoredKeyRequest { key_id, stored_key_id };
+        self.call_on(id, request).await.map(drop)
+    }
+
+    /// Sends `request` with the parent and the own id of the object that a client calls `id`. Only a
+    /// listing knows external ids and dashes, so these cost a second call.
+    async fn call_on<O: Operation>(
+        &self,
+        id: &str,
+        request: impl Fn(String, String) -> O,
+    ) -> Result<O::Response, CallError> {
         let key_id = self.key_id().await?;
-        let request = v1::DestroyStoredKeyRequest { key_id, stored_key_id: id.to_owned() };
-        self.cluster.call(request).await.map(drop)
+        let mut unknown = None;
+        if StoredKeyId::parse(id).is_some() {
+            match self.cluster.call(request(key_id.clone(), id.to_owned())).await {
+                Err(error) if error.has_cause(RefusalCause::UnknownStoredKey) => {
+                    unknown = Some(error)
+                }
+                result => return result,
+            }
+        }
+        let own_id = match (self.find(id).await?, unknown) {
+            (Some(found), _) => found.stored_key_id,
+            (None, Some(error)) => return Err(error),
+            // The cluster chooses the refusal, and audits the attempt.
+            (None, None) => id.to_owned(),
+        };
+        self.cluster.call(request(key_id, own_id)).await
     }
 
     fn is_alias(&self) -> bool {

@@ -26,16 +26,21 @@ pub(super) struct KmipArgs {
     /// The private key of that certificate.
     #[arg(long, value_name = "FILE", requires = "kmip_listen", help_heading = KMIP)]
     kmip_tls_key: Option<PathBuf>,
-    /// A client's certificate, whose public key the agent admits; repeat for several. Deleting the
-    /// file revokes the client.
+    /// A client's certificate, whose public key the agent admits, or a directory of such files;
+    /// repeat for several. Deleting a file revokes its client.
     #[arg(long, value_name = "FILE", requires = "kmip_listen", help_heading = KMIP)]
     kmip_client: Vec<PathBuf>,
+    /// Serve requests with a password or a device's credential, without checking it. The pinned
+    /// certificate alone admits a client.
+    #[arg(long, requires = "kmip_listen", help_heading = KMIP)]
+    kmip_ignore_credentials: bool,
 }
 
 pub(super) struct KmipSettings {
     pub(super) address: SocketAddr,
     pub(super) parent: String,
     pub(super) paths: TlsPaths,
+    pub(super) ignores_credentials: bool,
 }
 
 impl KmipArgs {
@@ -46,6 +51,11 @@ impl KmipArgs {
             key: self.kmip_tls_key.clone()?,
             clients: self.kmip_client.clone(),
         };
-        Some(KmipSettings { address: self.kmip_listen?, parent: self.kmip_key.clone()?, paths })
+        Some(KmipSettings {
+            address: self.kmip_listen?,
+            parent: self.kmip_key.clone()?,
+            paths,
+            ignores_credentials: self.kmip_ignore_credentials,
+        })
     }
 }

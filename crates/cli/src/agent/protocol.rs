@@ -81,7 +81,8 @@ impl Protocol {
             list.push(Self::Pkcs11 { path, tokens });
         }
         if let Some(settings) = args.kmip.settings() {
-            let engine = Arc::new(kmip::Engine::new(domains.default_cluster()?, settings.parent));
+            let engine = kmip::Engine::new(domains.default_cluster()?, settings.parent);
+            let engine = Arc::new(engine.ignoring_credentials(settings.ignores_credentials));
             list.push(Self::Kmip { address: settings.address, paths: settings.paths, engine });
         }
         if let Some((address, token_file)) =

@@ -132,7 +132,10 @@ function keyTable(keys, whenEmpty) {
       Description: (key) => h("div.clamp", {}, key.description),
       Tags: (key) => (key.has_hidden_tags ? h("span.muted", {}, "unknown") : pairs(key.tags)),
       Created: (key) => h("time", {}, day(key.created_ms)),
-      Used: (key) => (key.last_use_ms ? h("time", {}, describeUse(key)) : h("span.muted", {}, describeUse(key))),
+      Used: (key) => [
+        h(key.last_use_ms ? "time" : "span.muted", {}, describeUse(key)),
+        key.stored_keys > 0 && h("p.note", {}, count(key.stored_keys, "stored key")),
+      ],
     },
     whenEmpty,
   );
@@ -151,5 +154,6 @@ function keysAsCsv(keys) {
     created: day(key.created_ms),
     last_use: describeUse(key),
   }));
-  return csvButton("keys", rows, ["id", "aliases", "state", "spec", "description", "tags", "created", "last_use"]);
+  const columns = ["id", "aliases", "state", "spec", "description", "tags", "created", "last_use", "stored_keys"];
+  return csvButton("keys", rows, columns);
 }

@@ -55,11 +55,12 @@ export function storedKeysCard(visit, key) {
       foldedTable(
         items,
         {
-          Id: (stored) => mono(stored.id),
+          Id: (stored) => [mono(stored.id), stored.external_id && h("p.note", {}, mono(stored.external_id))],
           Name: (stored) => stored.name,
           Type: (stored) => stored.type,
           State: (stored) => badge(stored.state),
           Created: (stored) => utc(stored.created_ms),
+          "Last read": (stored) => utc(stored.last_read_ms) || "not recorded",
         },
         has_more ? "The first page has only destroyed stored keys." : "No client keeps a data key under this key.",
       ),

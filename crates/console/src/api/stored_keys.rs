@@ -38,6 +38,8 @@ fn to_json(stored: &v1::StoredKeyMetadata) -> Value {
     json!({
         "id": stored.stored_key_id,
         "name": stored.name,
+        "external_id": stored.external_id,
+        "last_read_ms": stored.last_read_ms,
         "type": type_name(&stored.r#type.clone().unwrap_or_default()),
         "state": state_name(stored.state()),
         "created_ms": stored.dates.unwrap_or_default().created_ms,

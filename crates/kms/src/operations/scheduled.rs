@@ -268,6 +268,12 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
             txn.delete(child);
         }
     }
+    if txn.reads.has(Feature::MovedStoredKeys)? {
+        let last_change = txn.reads.last_change_id(key.id);
+        if txn.reads.guard(last_change).is_some() {
+            txn.delete(last_change);
+        }
+    }
     let tombstone = record::Tombstone {
         key_id: key.id.bytes().to_vec(),
         account: key.account.to_stored(),

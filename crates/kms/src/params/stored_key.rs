@@ -13,7 +13,7 @@ use crate::model::refusal::invalid::Invalid;
 use crate::model::refusal::stored_key::StoredKeyRefusal;
 use crate::model::stored_key::{ATTRIBUTES_BYTES_MAX, Attributes, StoredKeyId};
 
-/// The limit on the name of a stored key, and on the name of an attribute.
+/// The limit on the name and the external id of a stored key, and on the name of an attribute.
 const STORED_NAME_BYTES_MAX: usize = 256;
 const ALGORITHM_BYTES_MAX: usize = 32;
 const FORMAT_BYTES_MAX: usize = 64;
@@ -94,6 +94,12 @@ pub(crate) fn parse_parent(text: &str) -> Result<KeyRef, Refusal> {
         return Err(StoredKeyRefusal::UnfitParent { kind: "managed" }.into());
     }
     Ok(parent)
+}
+
+/// Empty for none.
+pub(crate) fn parse_external_id(text: String) -> Result<String, Refusal> {
+    check_name("externalId", &text, 0)?;
+    Ok(text)
 }
 
 /// `None` for the unspecified state.

@@ -40,8 +40,18 @@ pub enum PinError {
     SeveralClients,
 }
 
-impl PinnedKey {
-    /// The key of the first certificate in a PEM file. The chain of its CAs may follow.
+/// A PEM file with a client's certificate. The chain of its CAs may follow.
+#[derive(Debug)]
+pub struct PinFile {
+    /// The key of the first certificate.
+    pub key: PinnedKey,
+    /// Whether a later certificate has the same name and another key. That can be the client's CA,
+    /// but is more likely its next certificate.
+    pub has_namesake: bool,
+}
+
+impl PinFile {
+    /// Reads the file.
     ///
     /// # Errors
     /// If the file is unreadable or malformed, or has the certificates of several clients.
@@ -52,9 +62,15 @@ impl PinnedKey {
         if chain.windows(2).any(|pair| pair[0].issuer().as_raw() != pair[1].subject().as_raw()) {
             return Err(PinError::SeveralClients);
         }
-        Ok(Self(chain[0].public_key().raw.to_vec()))
+        let key = chain[0].public_key().raw;
+        let has_namesake = chain.iter().any(|it| {
+            it.subject().as_raw() == chain[0].subject().as_raw() && it.public_key().raw != key
+        });
+        Ok(Self { key: PinnedKey(key.to_vec()), has_namesake })
     }
+}
 
+impl PinnedKey {
     /// `None` if the certificate is malformed.
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         Some(Self(identity::parse(certificate).ok()?.public_key().raw.to_vec()))

@@ -15,6 +15,7 @@ SETUP = ("Create the parent and the principal", "Create the certificates", "Star
 PORT = 5696
 ADDRESS = f"127.0.0.1:{PORT}"
 PARENT = "alias/kmip"
+AS_KMIP = {"CONCLAVE_CLIENT_CERT": "kmip.pem", "CONCLAVE_CLIENT_KEY": "kmip.key"}
 # The tag, the type and the length of two fields of a response.
 KEY_MATERIAL = bytes.fromhex("420043 08 00000020")
 RESULT_REASON = bytes.fromhex("42007e 05 00000004")

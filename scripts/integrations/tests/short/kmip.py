@@ -55,9 +55,18 @@ def check_messages(principal: dict[str, str], uid: str) -> None:
     refused(agent, "cannot serve KMIP with alias/absent: NotFoundException")
     ok("an alias as the parent gets a warning, and a missing parent fails the check")
 
+    request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=client -keyout unused.key"
+    Path("both.pem").write_text(run(request) + "\n" + run(request))
+    refused(f"{agent} --kmip-client both.pem", "only the first certificate in both.pem is pinned")
+    ok("the second certificate of a pin is not ignored in silence")
+
     undelete = f"conclave stored-key undelete {PARENT} --id {uid}"
     assert "--deactivate" not in refused(undelete, "nothing to bring back", principal)
-    conclave(f"stored-key destroy {PARENT} --id {uid} --deactivate", principal)
+    destroy = f"stored-key destroy {PARENT} --id {uid} --deactivate"
+    assert "was last read at" in attempt(f"conclave {destroy}", principal).stderr
+    run(f"{undelete} --activate", principal)
+    assert conclave(f"stored-key describe {PARENT} --name invoices")["state"] == "active"
+    assert conclave(destroy, principal)["last_read_ms"]
     refused(f"conclave stored-key describe {PARENT} --name invoices --output json", '"NotFoundException"')
     refused(f"conclave stored-key create {PARENT} --name ''", "the value is empty", principal)
     conclave(f"stored-key create {PARENT} --name invoices", principal)

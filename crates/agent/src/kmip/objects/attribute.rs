@@ -47,6 +47,17 @@ impl Attribute {
         fields.repeated::<Fields<'_>>(Tag::ATTRIBUTE)?.into_iter().map(Self::parse).collect()
     }
 
+    /// The attributes in the Template-Attribute of `payload`, if it has one.
+    pub(in crate::kmip) fn parse_template(payload: Fields<'_>) -> Result<Vec<Self>> {
+        let template: Option<Fields<'_>> = payload.optional(Tag::TEMPLATE_ATTRIBUTE)?;
+        let template = template.unwrap_or_default();
+        if template.has(Tag::NAME) {
+            return Err(Reason::FeatureNotSupported
+                .because("the agent has no templates; send the attributes themselves"));
+        }
+        Self::parse_all(template)
+    }
+
     /// An absent index is 0.
     pub(in crate::kmip) fn parse_index(fields: Fields<'_>) -> Result<u32> {
         let index = fields.optional::<i32>(Tag::ATTRIBUTE_INDEX)?.unwrap_or(0);

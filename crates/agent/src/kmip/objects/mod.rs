@@ -7,4 +7,4 @@ mod view;
 
 pub(super) use self::attribute::Attribute;
 pub(super) use self::material::{Material, aes_type, encode_object, object_type_of};
-pub(super) use self::view::{attributes_of, find_value};
+pub(super) use self::view::{attributes_of, find_value, unique_identifier};

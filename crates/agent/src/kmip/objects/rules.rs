@@ -26,6 +26,9 @@ pub(in crate::kmip) const PROTECT_STOP_DATE: &str = "Protect Stop Date";
 pub(in crate::kmip) const USAGE_LIMITS: &str = "Usage Limits";
 pub(in crate::kmip) const SENSITIVE: &str = "Sensitive";
 pub(in crate::kmip) const EXTRACTABLE: &str = "Extractable";
+pub(in crate::kmip) const ALWAYS_SENSITIVE: &str = "Always Sensitive";
+pub(in crate::kmip) const NEVER_EXTRACTABLE: &str = "Never Extractable";
+pub(in crate::kmip) const DIGEST: &str = "Digest";
 
 /// Who sets an attribute, and where it is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,19 +69,18 @@ impl Rule {
             INITIAL_DATE | LAST_CHANGE_DATE | COMPROMISE_DATE | "Destroy Date" | "Archive Date" => {
                 typed(V1_0, DATE_TIME, Access::Derived)
             }
-            "Digest" | "Lease Time" => untyped(V1_0, Access::Derived),
+            DIGEST | "Lease Time" => untyped(V1_0, Access::Derived),
             "Key Value Present" => typed(V1_2, BOOLEAN, Access::Derived),
-            "Always Sensitive" | "Never Extractable" => typed(V1_4, BOOLEAN, Access::Derived),
+            ALWAYS_SENSITIVE | NEVER_EXTRACTABLE => typed(V1_4, BOOLEAN, Access::Derived),
             NAME => typed(V1_0, STRUCTURE, Access::Name),
             ACTIVATION_DATE | DEACTIVATION_DATE => typed(V1_0, DATE_TIME, Access::Transition),
             REVOCATION_REASON => typed(V1_0, STRUCTURE, Access::Revocation),
             COMPROMISE_OCCURRENCE_DATE => typed(V1_0, DATE_TIME, Access::Revocation),
             ALGORITHM => typed(V1_0, ENUMERATION, Access::Fixed),
             LENGTH | USAGE_MASK => typed(V1_0, INTEGER, Access::Fixed),
-            "Operation Policy Name" => typed(V1_0, TEXT, Access::Fixed),
             "Fresh" => typed(V1_1, BOOLEAN, Access::Fixed),
             "Random Number Generator" => typed(V1_3, STRUCTURE, Access::Fixed),
-            "Contact Information" => typed(V1_0, TEXT, Access::Single),
+            "Contact Information" | "Operation Policy Name" => typed(V1_0, TEXT, Access::Single),
             PROCESS_START_DATE | PROTECT_STOP_DATE => typed(V1_0, DATE_TIME, Access::Single),
             "Original Creation Date" => typed(V1_2, DATE_TIME, Access::Single),
             "Description" | "Comment" | "PKCS#12 Friendly Name" => {

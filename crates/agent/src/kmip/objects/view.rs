@@ -7,7 +7,7 @@ use super::attribute::Attribute;
 use super::material::{algorithm_code, object_type_of};
 use super::rules::{self, Access};
 use crate::kmip::wire::Value;
-use crate::kmip::wire::codes::usage;
+use crate::kmip::wire::codes::{state, usage};
 
 /// The attributes that follow from the stored key, and then the stored ones, of all versions.
 pub(in crate::kmip) fn attributes_of(key: &StoredKeyMetadata) -> Vec<Attribute> {
@@ -17,7 +17,12 @@ pub(in crate::kmip) fn attributes_of(key: &StoredKeyMetadata) -> Vec<Attribute> 
         // A program that calls the cluster directly can store any name, but cannot forge a state.
         let is_reserved =
             matches!(stored.rule().access, Access::Derived | Access::Name | Access::Transition);
-        if !is_reserved && find_value(&attributes[..derived_len], &stored.name).is_none() {
+        let is_undone =
+            stored.rule().access == Access::Revocation && key.state() == StoredKeyState::Active;
+        if !is_reserved
+            && !is_undone
+            && find_value(&attributes[..derived_len], &stored.name).is_none()
+        {
             attributes.push(stored);
         }
     }
@@ -37,8 +42,13 @@ pub(in crate::kmip) fn find_value<'a>(
     attributes.iter().find(|attribute| attribute.name == name).map(|attribute| &attribute.value)
 }
 
+/// A key from another server keeps its identifier.
+pub(in crate::kmip) fn unique_identifier(key: &StoredKeyMetadata) -> &str {
+    if key.external_id.is_empty() { &key.stored_key_id } else { &key.external_id }
+}
+
 fn derive(key: &StoredKeyMetadata) -> Vec<Attribute> {
-    let mut attributes = vec![Attribute::new(rules::UNIQUE_IDENTIFIER, key.stored_key_id.as_str())];
+    let mut attributes = vec![Attribute::new(rules::UNIQUE_IDENTIFIER, unique_identifier(key))];
     if !key.name.is_empty() {
         attributes.push(Attribute::for_name(&key.name));
     }
@@ -74,9 +84,9 @@ fn is_symmetric(key: &StoredKeyMetadata) -> bool {
 fn state_code(state: StoredKeyState) -> Option<u32> {
     match state {
         StoredKeyState::Unspecified => None,
-        StoredKeyState::PreActive => Some(1),
-        StoredKeyState::Active => Some(2),
-        StoredKeyState::Deactivated => Some(3),
-        StoredKeyState::Compromised => Some(4),
+        StoredKeyState::PreActive => Some(state::PRE_ACTIVE),
+        StoredKeyState::Active => Some(state::ACTIVE),
+        StoredKeyState::Deactivated => Some(state::DEACTIVATED),
+        StoredKeyState::Compromised => Some(state::COMPROMISED),
     }
 }

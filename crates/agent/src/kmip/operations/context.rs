@@ -1,10 +1,12 @@
 //! What the items of one batch share.
 
+use super::recent_searches::RecentSearches;
 use crate::kmip::parent::Parent;
 use crate::kmip::wire::{Fields, Item, Reason, Result, Tag, Version, encoded_len};
 
 pub(in crate::kmip) struct Context<'a> {
     pub(super) parent: &'a Parent,
+    pub(super) searches: &'a RecentSearches,
     pub(super) version: Version,
     /// The agent's time, in Unix seconds.
     pub(super) now: i64,
@@ -24,9 +26,22 @@ pub(super) enum Placeholder {
 }
 
 impl<'a> Context<'a> {
-    pub(in crate::kmip) fn new(parent: &'a Parent, version: Version, now: i64) -> Self {
+    pub(in crate::kmip) fn new(
+        parent: &'a Parent,
+        searches: &'a RecentSearches,
+        version: Version,
+        now: i64,
+    ) -> Self {
         let placeholder = Placeholder::Unset;
-        Self { parent, version, now, placeholder, payload_bytes_max: 0, failures: Vec::new() }
+        Self {
+            parent,
+            searches,
+            version,
+            now,
+            placeholder,
+            payload_bytes_max: 0,
+            failures: Vec::new(),
+        }
     }
 
     /// The id of the object that `payload` is about. It is never empty.

@@ -1,4 +1,4 @@
-//! Create and Register.
+//! Create, Register and Import.
 
 use conclave_proto::record::{StoredKeyState, StoredKeyType};
 use conclave_proto::v1::update_stored_key_request::Change;
@@ -10,7 +10,7 @@ use crate::kmip::objects::rules::{self, Access};
 use crate::kmip::objects::{Attribute, Material, aes_type};
 use crate::kmip::parent::Parent;
 use crate::kmip::wire::codes::object_type;
-use crate::kmip::wire::{Failure, Fields, Item, Reason, Result, Tag};
+use crate::kmip::wire::{Failure, Fields, Item, Reason, Result, Tag, Value};
 
 /// As long as the id of a stored key.
 const SAMPLE_ID: &str = "00000000000000000000000000000000";
@@ -20,27 +20,59 @@ pub(super) async fn create(context: &mut Context<'_>, payload: Fields<'_>) -> Re
     if payload.required::<u32>(Tag::OBJECT_TYPE)? != object_type::SYMMETRIC_KEY {
         return Err(Reason::InvalidField.because("Create makes only symmetric keys"));
     }
-    let mut attributes = parse_template(payload)?;
+    let mut attributes = Attribute::parse_template(payload)?;
     let key_type = aes_type(&mut attributes)?;
     let request = build_request(key_type, attributes, context.now)?;
     store(context, request, vec![Item::new(Tag::OBJECT_TYPE, object_type::SYMMETRIC_KEY)]).await
 }
 
 pub(super) async fn register(context: &mut Context<'_>, payload: Fields<'_>) -> Result<Vec<Item>> {
-    let material = Material::parse(payload, parse_template(payload)?)?;
-    let mut request = build_request(material.key_type, material.attributes, context.now)?;
-    request.value = material.value.to_vec();
+    let request = build_registration(payload, Attribute::parse_template(payload)?, context.now)?;
     store(context, request, Vec::new()).await
 }
 
-fn parse_template(payload: Fields<'_>) -> Result<Vec<Attribute>> {
-    let template: Option<Fields<'_>> = payload.optional(Tag::TEMPLATE_ATTRIBUTE)?;
-    let template = template.unwrap_or_default();
-    if template.has(Tag::NAME) {
-        return Err(Reason::FeatureNotSupported
-            .because("the agent has no templates; send the attributes themselves"));
+/// Registers an object under a given identifier.
+pub(super) async fn import(context: &mut Context<'_>, payload: Fields<'_>) -> Result<Vec<Item>> {
+    if payload.optional(Tag::REPLACE_EXISTING)? == Some(true) {
+        return Err(Reason::FeatureNotSupported.because("no object is ever replaced"));
     }
-    Attribute::parse_all(template)
+    let id =
+        Attribute::new(rules::UNIQUE_IDENTIFIER, payload.required::<&str>(Tag::UNIQUE_IDENTIFIER)?);
+    let mut attributes = Attribute::parse_all(payload)?;
+    let mut object = payload.0.to_vec();
+    // The type is an attribute here, although some clients send a field.
+    for stated in attributes.extract_if(.., |it| it.name == rules::OBJECT_TYPE) {
+        object.extend(
+            (!payload.has(Tag::OBJECT_TYPE)).then(|| Item::new(Tag::OBJECT_TYPE, stated.value)),
+        );
+    }
+    if !attributes.contains(&id) {
+        attributes.push(id);
+    }
+    let request = build_registration(Fields(&object), attributes, context.now)?;
+    store(context, request, Vec::new()).await
+}
+
+/// `object` has the type and the value. A Unique Identifier among `attributes` becomes the external id.
+pub(in crate::kmip) fn build_registration(
+    object: Fields<'_>,
+    attributes: Vec<Attribute>,
+    now: i64,
+) -> Result<v1::CreateStoredKeyRequest> {
+    let Material { key_type, value, mut attributes } = Material::parse(object, attributes)?;
+    let ids = Vec::from_iter(attributes.extract_if(.., |it| it.name == rules::UNIQUE_IDENTIFIER));
+    let mut request = build_request(key_type, attributes, now)?;
+    request.external_id = match ids.as_slice() {
+        [] => String::new(),
+        [Attribute { value: Value::Text(id), .. }] if !id.is_empty() => id.clone(),
+        _ => {
+            return Err(
+                Reason::InvalidField.because("an object has one identifier, which is not empty")
+            );
+        }
+    };
+    request.value = value.to_vec();
+    Ok(request)
 }
 
 fn build_request(
@@ -85,22 +117,39 @@ async fn store(
     request: v1::CreateStoredKeyRequest,
     mut response: Vec<Item>,
 ) -> Result<Vec<Item>> {
-    context.check_size(&[response.clone(), vec![id_item(SAMPLE_ID)]].concat())?;
-    let is_active = request.activate;
-    let created = context.parent.create(request).await.map_err(explain_refusal)?;
-    let id = created.stored_key_id;
-    if created.unsaved {
-        let outcome = match discard(context.parent, &id, is_active).await {
-            Ok(()) => "was destroyed again",
-            Err(_) => "may still hold its name",
-        };
-        return Err(Reason::GeneralFailure.because(format!(
-            "the key journal has not saved the new object {id} in time, so it {outcome}; try again, or see `conclave backup journal status`"
-        )));
-    }
+    let sample = if request.external_id.is_empty() { SAMPLE_ID } else { &request.external_id };
+    context.check_size(&[response.clone(), vec![id_item(sample)]].concat())?;
+    let id = create_stored_key(context.parent, request).await?;
     response.push(id_item(&id));
     context.placeholder = Placeholder::Id(id);
     Ok(response)
+}
+
+/// Returns the unique identifier of the new object, once a client may rely on it.
+pub(in crate::kmip) async fn create_stored_key(
+    parent: &Parent,
+    request: v1::CreateStoredKeyRequest,
+) -> Result<String> {
+    let is_active = request.activate;
+    let external_id = request.external_id.clone();
+    let created = parent.create(request).await.map_err(explain_refusal)?;
+    let id = created.stored_key_id;
+    let is_ignored = created.external_id != external_id;
+    if !is_ignored && !created.unsaved {
+        return Ok(if external_id.is_empty() { id } else { external_id });
+    }
+    // A destroyed object would block its external id for a month.
+    let outcome = if !created.external_id.is_empty() {
+        "is not readable yet"
+    } else if discard(parent, &id, is_active).await.is_ok() {
+        "was destroyed again"
+    } else {
+        "may still hold its name"
+    };
+    Err(Reason::GeneralFailure.because(match is_ignored {
+        true => format!("an older node has ignored the identifier of the new object {id}, so it {outcome}; finish the upgrade of the cluster"),
+        false => format!("the key journal has not saved the new object {id} in time, so it {outcome}; try again, or see `conclave backup journal status`"),
+    }))
 }
 
 /// Frees the name for the client's next attempt.

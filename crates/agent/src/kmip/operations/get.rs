@@ -1,8 +1,23 @@
 //! Get, GetAttributes and GetAttributeList.
 
+use conclave_crypto::sha256;
+
 use super::context::{Context, id_item};
-use crate::kmip::objects::{Attribute, attributes_of, encode_object, object_type_of, rules};
-use crate::kmip::wire::{Fields, Item, Reason, Result, Tag};
+use crate::kmip::objects::{
+    Attribute, attributes_of, encode_object, find_value, object_type_of, rules,
+};
+use crate::kmip::wire::codes::{key_format, object_type};
+use crate::kmip::wire::{Failure, Fields, Item, Reason, Result, Tag, Value, Version};
+
+/// The Hashing Algorithm of a Digest.
+const SHA_256: u32 = 6;
+/// What holds for every stored key.
+const CONSTANTS: [(&str, bool); 4] = [
+    (rules::SENSITIVE, false),
+    (rules::ALWAYS_SENSITIVE, false),
+    (rules::EXTRACTABLE, true),
+    (rules::NEVER_EXTRACTABLE, false),
+];
 
 pub(super) async fn get(context: &Context<'_>, payload: Fields<'_>) -> Result<Vec<Item>> {
     if payload.has(Tag::KEY_COMPRESSION_TYPE) {
@@ -32,6 +47,19 @@ pub(super) async fn get_attributes(
         // PyKMIP fails on a response with this attribute, so only a client that names it gets it.
         attributes.retain(|attribute| attribute.name != rules::REVOCATION_REASON);
     } else {
+        // Likewise for these, because several libraries fail on an attribute that they do not know.
+        for constant in CONSTANTS.map(|(name, value)| Attribute::new(name, value)) {
+            if constant.rule().since <= context.version
+                && find_value(&attributes, &constant.name).is_none()
+            {
+                attributes.push(constant);
+            }
+        }
+        let is_key = find_value(&attributes, rules::OBJECT_TYPE)
+            == Some(&Value::Enumeration(object_type::SYMMETRIC_KEY));
+        if is_key && names.contains(&rules::DIGEST) {
+            attributes.extend(read_digest(context, &id).await?);
+        }
         attributes.retain(|attribute| names.contains(&attribute.name.as_str()));
         attributes.sort_by_cached_key(|it| names.iter().position(|name| *name == it.name));
     }
@@ -59,4 +87,18 @@ async fn read_attributes(context: &Context<'_>, id: &str) -> Result<Vec<Attribut
     let mut attributes = attributes_of(&context.parent.describe(id).await?);
     attributes.retain(|attribute| attribute.rule().since <= context.version);
     Ok(attributes)
+}
+
+/// A digest confirms a guess of the value, so it costs a read. `None` if that is not permitted.
+async fn read_digest(context: &Context<'_>, id: &str) -> Result<Option<Attribute>> {
+    let key = match context.parent.fetch(id).await.map_err(Failure::from) {
+        Err(failure) if failure.reason == Reason::PermissionDenied => return Ok(None),
+        fetched => fetched?,
+    };
+    let digest = Item::new(Tag::DIGEST_VALUE, sha256(&[key.value.as_slice()]).as_slice());
+    let mut fields = vec![Item::new(Tag::HASHING_ALGORITHM, SHA_256), digest];
+    if context.version >= Version::V1_1 {
+        fields.push(Item::new(Tag::KEY_FORMAT_TYPE, key_format::RAW));
+    }
+    Ok(Some(Attribute::new(rules::DIGEST, fields)))
 }

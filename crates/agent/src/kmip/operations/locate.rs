@@ -6,13 +6,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use conclave_proto::v1;
 
 use super::context::{Context, Placeholder, id_item};
+use super::recent_searches::SearchResult;
 use crate::cluster::CallError;
 use crate::kmip::objects::rules::{self, Access};
-use crate::kmip::objects::{Attribute, attributes_of};
+use crate::kmip::objects::{Attribute, attributes_of, unique_identifier};
 use crate::kmip::parent::Parent;
 use crate::kmip::wire::{Fields, Item, Reason, Result, Tag, Value, Version};
 
@@ -41,16 +43,18 @@ pub(super) async fn locate(context: &mut Context<'_>, payload: Fields<'_>) -> Re
         Tag::OFFSET_ITEMS,
         Tag::STORAGE_STATUS_MASK,
         Tag::ATTRIBUTE,
+        Tag::TEMPLATE_ATTRIBUTE,
     ])?;
     let items_max = parse_count(payload, Tag::MAXIMUM_ITEMS)?.unwrap_or(usize::MAX);
     let offset = parse_count(payload, Tag::OFFSET_ITEMS)?.unwrap_or(0);
     let storage = payload.optional::<i32>(Tag::STORAGE_STATUS_MASK)?.unwrap_or(0);
-    let attributes = Attribute::parse_all(payload)?;
-    let request = narrow(&attributes)?;
-    let ids = match storage == 0 || storage & ONLINE != 0 {
-        true => search(context.parent, request, &pair_dates(attributes)).await?,
-        false => Vec::new(),
+    // FortiOS wraps its filter like the attributes of a new object.
+    let filter = [Attribute::parse_all(payload)?, Attribute::parse_template(payload)?].concat();
+    let result = match storage == 0 || storage & ONLINE != 0 {
+        true => Some(search(context, filter).await?),
+        false => None,
     };
+    let ids = result.as_ref().map_or(&[][..], |result| &result.ids);
 
     let mut response = Vec::new();
     if context.version >= Version::V1_3 {
@@ -108,21 +112,50 @@ fn pair_dates(attributes: Vec<Attribute>) -> Vec<Criterion> {
     criteria
 }
 
-/// Reads all pages, and returns the ids of the matches, newest first.
-async fn search(
+async fn search(context: &Context<'_>, filter: Vec<Attribute>) -> Result<Arc<SearchResult>> {
+    if let Some(recent) = context.searches.find(&filter) {
+        let request = v1::ListStoredKeysRequest { limit: Some(1), ..Default::default() };
+        if context.parent.list(request).await?.version == recent.version {
+            return Ok(recent);
+        }
+    }
+    let request = narrow(&filter)?;
+    let reads_all = request.name.is_empty() && request.stored_key_id.is_empty();
+    let result = Arc::new(scan(context.parent, request, filter).await?);
+    if reads_all {
+        context.searches.remember(&result);
+    }
+    Ok(result)
+}
+
+/// Reads all pages.
+async fn scan(
     parent: &Parent,
     mut request: v1::ListStoredKeysRequest,
-    criteria: &[Criterion],
-) -> Result<Vec<String>> {
+    filter: Vec<Attribute>,
+) -> Result<SearchResult> {
+    let mut compared = filter.clone();
+    if !request.stored_key_id.is_empty() {
+        // Only the cluster knows all spellings of an id.
+        let id = Attribute::new(rules::UNIQUE_IDENTIFIER, request.stored_key_id.as_str());
+        compared.retain(|attribute| *attribute != id);
+    }
+    let criteria = pair_dates(compared);
     let mut matches = Vec::new();
+    let mut version = Vec::new();
     loop {
         let page = parent.list(request.clone()).await?;
+        if request.marker.is_empty() {
+            version = page.version;
+        } else if page.version != version {
+            version.clear();
+        }
         for key in page.stored_keys {
             let attributes = attributes_of(&key);
             if criteria.iter().all(|criterion| attributes.iter().any(|it| criterion.is_met_by(it)))
             {
-                matches
-                    .push((Reverse(key.dates.unwrap_or_default().created_ms), key.stored_key_id));
+                let created_ms = key.dates.unwrap_or_default().created_ms;
+                matches.push((Reverse(created_ms), unique_identifier(&key).to_owned()));
             }
         }
         if !page.truncated {
@@ -131,7 +164,7 @@ async fn search(
         request.marker = page.next_marker.ok_or_else(CallError::malformed)?;
     }
     matches.sort();
-    Ok(matches.into_iter().map(|(_, id)| id).collect())
+    Ok(SearchResult { filter, version, ids: matches.into_iter().map(|(_, id)| id).collect() })
 }
 
 impl Criterion {

@@ -9,9 +9,12 @@ mod get;
 mod life_cycle;
 mod locate;
 mod query;
+mod recent_searches;
 
 pub(super) use self::context::Context;
 use self::context::Placeholder;
+pub(super) use self::create::{build_registration, create_stored_key};
+pub(super) use self::recent_searches::RecentSearches;
 use super::wire::codes::{Operation, operation_name};
 use super::wire::{BatchItem, Item, Reason, Result};
 
@@ -29,7 +32,9 @@ pub(super) async fn run(context: &mut Context<'_>, item: &BatchItem<'_>) -> Resu
     // An unknown operation, such as ReKey, may have been meant to name one too.
     let names_object = matches!(
         operation,
-        None | Some(Operation::Create | Operation::Register | Operation::Locate)
+        None | Some(
+            Operation::Create | Operation::Register | Operation::Import | Operation::Locate
+        )
     );
     if result.is_err() && names_object {
         context.placeholder = Placeholder::Unset;
@@ -49,6 +54,7 @@ async fn dispatch(
     let response = match operation {
         Operation::Create => create::create(context, payload).await,
         Operation::Register => create::register(context, payload).await,
+        Operation::Import => create::import(context, payload).await,
         Operation::Locate => locate::locate(context, payload).await,
         Operation::Get => get::get(context, payload).await,
         Operation::GetAttributes => get::get_attributes(context, payload).await,

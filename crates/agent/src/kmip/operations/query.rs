@@ -16,9 +16,7 @@ pub(super) fn query(version: Version, payload: Fields<'_>) -> Result<Vec<Item>> 
         response.extend(operations.map(|operation| Item::new(Tag::OPERATION, *operation as u32)));
     }
     if functions.contains(&OBJECTS) {
-        let types =
-            [object_type::SYMMETRIC_KEY, object_type::SECRET_DATA, object_type::OPAQUE_OBJECT];
-        response.extend(types.map(|code| Item::new(Tag::OBJECT_TYPE, code)));
+        response.extend(object_type::ALL.map(|code| Item::new(Tag::OBJECT_TYPE, code)));
     }
     if functions.contains(&SERVER_INFORMATION) {
         response.push(Item::new(Tag::VENDOR_IDENTIFICATION, "Conclave"));

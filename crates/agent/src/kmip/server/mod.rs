@@ -3,6 +3,7 @@
 mod connection;
 mod credentials;
 mod listener;
+mod pins;
 mod warnings;
 
 pub use self::credentials::TlsPaths;

@@ -40,6 +40,7 @@ operations! {
     DiscoverVersions = 0x1E since V1_1,
     Encrypt = 0x1F since V1_2,
     Decrypt = 0x20 since V1_2,
+    Import = 0x2A since V1_4,
 }
 
 impl Operation {
@@ -79,7 +80,6 @@ pub(in crate::kmip) fn operation_name(code: u32) -> String {
         0x27 => "Hash",
         0x28 => "CreateSplitKey",
         0x29 => "JoinSplitKey",
-        0x2A => "Import",
         0x2B => "Export",
         _ => return format!("{code:#04X}"),
     };
@@ -90,12 +90,22 @@ pub(in crate::kmip) mod object_type {
     pub(in crate::kmip) const SYMMETRIC_KEY: u32 = 2;
     pub(in crate::kmip) const SECRET_DATA: u32 = 7;
     pub(in crate::kmip) const OPAQUE_OBJECT: u32 = 8;
+    pub(in crate::kmip) const ALL: [u32; 3] = [SYMMETRIC_KEY, SECRET_DATA, OPAQUE_OBJECT];
 }
 
 pub(in crate::kmip) mod key_format {
     pub(in crate::kmip) const RAW: u32 = 1;
     pub(in crate::kmip) const OPAQUE: u32 = 2;
     pub(in crate::kmip) const TRANSPARENT_SYMMETRIC_KEY: u32 = 7;
+}
+
+pub(in crate::kmip) mod state {
+    pub(in crate::kmip) const PRE_ACTIVE: u32 = 1;
+    pub(in crate::kmip) const ACTIVE: u32 = 2;
+    pub(in crate::kmip) const DEACTIVATED: u32 = 3;
+    pub(in crate::kmip) const COMPROMISED: u32 = 4;
+    pub(in crate::kmip) const DESTROYED: u32 = 5;
+    pub(in crate::kmip) const DESTROYED_COMPROMISED: u32 = 6;
 }
 
 /// The bits of the Cryptographic Usage Mask.

@@ -62,13 +62,14 @@ impl<'a> Request<'a> {
         Version::parse(header.required(Tag::PROTOCOL_VERSION)?)
     }
 
-    pub(in crate::kmip) fn parse(message: &'a Item) -> Result<Self> {
+    pub(in crate::kmip) fn parse(message: &'a Item, ignores_credentials: bool) -> Result<Self> {
         let message = content(message)?;
         let header: Fields<'_> = message.required(Tag::REQUEST_HEADER)?;
         let authentication: Option<Fields<'_>> = header.optional(Tag::AUTHENTICATION)?;
-        if authentication.is_some_and(|fields| fields.has(Tag::CREDENTIAL)) {
+        if !ignores_credentials && authentication.is_some_and(|fields| fields.has(Tag::CREDENTIAL))
+        {
             return Err(Reason::AuthenticationNotSuccessful.because(
-                "the agent checks only certificates; remove the user name and the password from the client's settings",
+                "the agent checks only certificates; remove the user name and the password from the client's settings, or start the agent with --kmip-ignore-credentials",
             ));
         }
         let continues_after_failure = match header.optional(Tag::BATCH_ERROR_CONTINUATION_OPTION)? {

@@ -10,6 +10,11 @@ const STANDARD: u8 = 0x42;
 pub struct Tag(pub [u8; 3]);
 
 impl Tag {
+    const fn standard(number: u16) -> Self {
+        let [high, low] = number.to_be_bytes();
+        Self([STANDARD, high, low])
+    }
+
     pub(in crate::kmip) fn is_standard(self) -> bool {
         self.0[0] == STANDARD
     }
@@ -31,11 +36,11 @@ impl fmt::Debug for Tag {
 }
 
 macro_rules! tags {
-    ($($name:ident = $last_byte:literal,)*) => {
+    ($($name:ident = $number:literal,)*) => {
         impl Tag {
             $(
                 /// The standard's tag of this name.
-                pub const $name: Self = Self([STANDARD, 0, $last_byte]);
+                pub const $name: Self = Self::standard($number);
             )*
 
             fn name(self) -> Option<&'static str> {
@@ -60,10 +65,14 @@ tags! {
     BLOCK_CIPHER_MODE = 0x11,
     COMPROMISE_OCCURRENCE_DATE = 0x21,
     CREDENTIAL = 0x23,
+    CREDENTIAL_TYPE = 0x24,
+    CREDENTIAL_VALUE = 0x25,
     CRITICALITY_INDICATOR = 0x26,
     CRYPTOGRAPHIC_ALGORITHM = 0x28,
     CRYPTOGRAPHIC_LENGTH = 0x2A,
     CRYPTOGRAPHIC_PARAMETERS = 0x2B,
+    DIGEST_VALUE = 0x35,
+    HASHING_ALGORITHM = 0x38,
     IV_COUNTER_NONCE = 0x3D,
     KEY = 0x3F,
     KEY_BLOCK = 0x40,
@@ -108,7 +117,9 @@ tags! {
     TIME_STAMP = 0x92,
     UNIQUE_BATCH_ITEM_ID = 0x93,
     UNIQUE_IDENTIFIER = 0x94,
+    USERNAME = 0x99,
     VENDOR_IDENTIFICATION = 0x9D,
+    PASSWORD = 0xA1,
     OBJECT_GROUP_MEMBER = 0xAC,
     DATA = 0xC2,
     RANDOM_IV = 0xC5,
@@ -122,4 +133,5 @@ tags! {
     KEY_WRAP_TYPE = 0xF8,
     AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA = 0xFE,
     AUTHENTICATED_ENCRYPTION_TAG = 0xFF,
+    REPLACE_EXISTING = 0x124,
 }

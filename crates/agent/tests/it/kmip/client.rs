@@ -30,6 +30,7 @@ pub(super) const QUERY: u32 = 0x18;
 pub(super) const DISCOVER_VERSIONS: u32 = 0x1E;
 pub(super) const ENCRYPT: u32 = 0x1F;
 pub(super) const DECRYPT: u32 = 0x20;
+pub(super) const IMPORT: u32 = 0x2A;
 
 // Result reasons.
 pub(super) const ITEM_NOT_FOUND: u32 = 0x01;

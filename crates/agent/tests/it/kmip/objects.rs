@@ -195,6 +195,7 @@ async fn locate_reads_all_pages_or_fails() {
     let small = vec![Item::new(Tag::MAXIMUM_RESPONSE_SIZE, 300_i32)];
     let outcomes = kmip.batch(small, vec![batch_item(LOCATE, Vec::new())]).await;
     assert_eq!(outcomes, [Err(RESPONSE_TOO_LARGE)]);
+    // Only a new search needs all pages again.
     kmip.cluster.budget.set(2);
-    assert_eq!(kmip.call(LOCATE, Vec::new()).await, Err(GENERAL_FAILURE));
+    assert_eq!(kmip.call(LOCATE, vec![attribute("State", 1_u32)]).await, Err(GENERAL_FAILURE));
 }

@@ -285,3 +285,25 @@ async fn a_file_that_pins_nothing_or_too_little_fails_the_check_and_admits_nobod
         site.serve(Kmip::new().engine, test).await;
     }
 }
+
+#[tokio::test]
+async fn a_directory_admits_and_revokes_clients_without_a_restart() {
+    let mut site = Site::new();
+    let dir = site.paths.cert.with_file_name("clients");
+    fs::create_dir_all(dir.join("revoked")).unwrap();
+    fs::write(dir.join("rgw.pem"), &site.rgw.certificate).unwrap();
+    fs::write(dir.join("broken.pem"), "half a file").unwrap();
+    site.paths.clients = vec![dir.clone()];
+    let test = async |address: &str, log: &Log| {
+        log.await_line("broken.pem").await;
+        assert!(site.is_served(address, &site.rgw).await);
+        assert!(!site.is_served(address, &site.unpinned).await);
+        fs::write(dir.join("new.CRT"), &site.unpinned.certificate).unwrap();
+        fs::copy(dir.join("rgw.pem"), dir.join("revoked/rgw.pem")).unwrap();
+        fs::rename(dir.join("rgw.pem"), dir.join("rgw.pem.old")).unwrap();
+        log.await_line("rgw.pem.old").await;
+        assert!(!site.is_served(address, &site.rgw).await);
+        assert!(site.is_served(address, &site.unpinned).await);
+    };
+    site.serve(Kmip::new().engine, test).await;
+}

@@ -14,6 +14,7 @@ use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
 use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{load, load_key};
+use conclave_kms::stored_keys::endangers_stored_keys;
 use conclave_policy::{CONCLAVE_ACTIONS, ConditionKey, Context, KMS_ACTIONS, ValueType};
 use conclave_proto::{
     audit::{self, AccessCheck, ConditionValue, Entry},
@@ -108,6 +109,10 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
         let request = GetKeyLastUsageRequest { key_id: resource.clone() };
         let last = client.get_key_last_usage(request).await?.value.key_last_usage;
         days_since_use = last.map(|last| entry.time_ms.saturating_sub(last.timestamp_ms) / DAY_MS);
+        let is_parent = current.key(&resource).is_some_and(|key| key.metadata.stored_key_count > 0);
+        if is_parent && endangers_stored_keys(args.action) {
+            days_since_use = Some(0);
+        }
     }
     let decision = model.explain(&Check {
         entry: &entry,

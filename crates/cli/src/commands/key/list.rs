@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Write};
 
 use clap::Args;
 use conclave_analysis::Copies;
+use conclave_analysis::inventory::with_stored_keys;
 use conclave_analysis::key_query::{KeyQuery, describe_omissions};
 use conclave_client::Client;
 use conclave_inspect::{calls::describe_keys, first_items};
@@ -202,7 +203,13 @@ async fn describe_all(
 fn to_row(key: &KeyMetadata) -> [String; 5] {
     let copies = or_dash(&Copies::of(key).map(Copies::summary).unwrap_or_default());
     let aliases = or_dash(&key.aliases.join(", "));
-    [key.key_id.clone(), aliases, key.key_state.clone(), copies, or_dash(&key.description)]
+    [
+        key.key_id.clone(),
+        aliases,
+        with_stored_keys(&key.key_state, key.stored_key_count),
+        copies,
+        or_dash(&key.description),
+    ]
 }
 
 fn to_json(key: &KeyMetadata) -> Value {
@@ -211,6 +218,7 @@ fn to_json(key: &KeyMetadata) -> Value {
         "arn": key.arn,
         "aliases": key.aliases,
         "state": key.key_state,
+        "stored_keys": key.stored_key_count,
         "description": key.description,
         "multi_region": Copies::of(key).map(Copies::to_json),
     })

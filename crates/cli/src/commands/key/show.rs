@@ -58,6 +58,7 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         "tags": tag_values,
         "aliases": key.aliases,
         "versions": key.versions,
+        "stored_keys": key.stored_key_count,
         "residency_rules": key.residency_rules,
         "multi_region": Copies::of(key).map(Copies::to_json),
     });
@@ -87,6 +88,9 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
             ("versions", key.versions.to_string()),
         ]);
         write!(out, "{text}")?;
+        if key.stored_key_count > 0 {
+            writeln!(out, "{:<17} {}", "stored keys:", key.stored_key_count)?;
+        }
         let pins = Some(key.residency_rules.join(", ")).filter(|rules| !rules.is_empty());
         let copies = Copies::of(key).map(Copies::fields).unwrap_or_default();
         for (name, value) in pins.map(|rules| ("pinned by", rules)).into_iter().chain(copies) {

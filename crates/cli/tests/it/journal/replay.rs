@@ -27,7 +27,9 @@ fn listings(site: &Site) -> [Value; 3] {
     [("key", "keys"), ("alias", "aliases"), ("principal", "principals")].map(|(noun, field)| {
         let mut listed = site.call(&format!("{noun} list"))[field].take();
         for item in listed.as_array_mut().unwrap() {
-            item.as_object_mut().unwrap().retain(|name, _| !name.starts_with("last_use"));
+            item.as_object_mut()
+                .unwrap()
+                .retain(|name, _| !name.starts_with("last_use") && name != "last_read_ms");
         }
         listed
     })

@@ -77,6 +77,7 @@ pub(super) fn key_json(key: &v1::KeyMetadata) -> Value {
         "arn": key.arn,
         "aliases": key.aliases,
         "state": key.key_state,
+        "stored_keys": key.stored_key_count,
         "description": key.description,
         "spec": key.key_spec,
         "usage": key.key_usage,

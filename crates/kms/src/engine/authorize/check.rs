@@ -22,6 +22,7 @@ use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{AliasName, KeyId};
 use crate::model::records::{KeyPolicyRecord, KeyRecord};
+use crate::model::stored_key::endangers_stored_keys;
 
 /// Equally true for a foreign key that exists and for one that does not.
 const NOT_SHARED: &str = "The key does not exist, or its account does not share it with the caller \
@@ -312,6 +313,9 @@ impl Check {
                 // A further use leaves the value 0 unchanged, and a busy key would fail every guard.
                 if days_since_use != Some(0) {
                     txn.reads.guard_last_use(key, last.as_ref());
+                    if endangers_stored_keys(&self.action) && txn.reads.has_stored_keys(key) {
+                        days_since_use = Some(0);
+                    }
                 }
             }
         }

@@ -94,7 +94,12 @@ pub(super) fn denied(
     // A role that allows this action on `*` would let the caller tag every key.
     let tags_new_key = check.resource == "*" && check.action == Action::TagResource.policy_name();
     let statement = evaluation.verdict.decided_by.first().map_or("", String::as_str);
+    let stored_keys = check.key_id().map_or(0, |key| txn.reads.unguarded_count_stored_keys(key));
     let hint = approval_hint.unwrap_or_else(|| match evaluation.verdict.outcome {
+        _ if statement == DELETION_PROTECTION && stored_keys > 0 => format!(
+            "because the key has stored keys ({stored_keys}), which clients may need at their next start. Destroy them, and \
+             repeat the request after their final deletion; see `conclave stored-key list KEY --destroyed`"
+        ),
         _ if statement == DELETION_PROTECTION => format!(
             "because the key was used in the last {} days, or a restore has lost its uses of that time. Disable the key, and repeat the \
              request when that time has passed",

@@ -1,6 +1,7 @@
 //! Reads of stored keys. They bypass the cache, which a listing would flush.
 
-use conclave_proto::record;
+use conclave_crypto::sha256;
+use conclave_proto::{Feature, record};
 use conclave_store::{ChildSet, Kind, RecordId, TimeMs};
 
 use super::{Reads, key_record_id, misplaced};
@@ -30,6 +31,59 @@ impl Reads<'_> {
             Ok(_) => Err(misplaced(record)),
             Err(source) => Err(DecideError::Record { record, source }),
         }
+    }
+
+    /// The stored key of `parent` with this id, or else with this external id. It may be destroyed.
+    pub(crate) fn stored_key_known_as(
+        &mut self,
+        parent: KeyId,
+        text: &str,
+    ) -> Result<Option<StoredKeyRecord>, DecideError> {
+        let external = self.derive_stored_key_id(parent, text);
+        for id in StoredKeyId::parse_with_dashes(text).into_iter().chain([external]) {
+            if let Some(stored) = self.stored_key(id)?.filter(|it| it.parent == parent) {
+                return Ok(Some(stored));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The own id for an external id. All spellings of a UUID give the same.
+    pub(crate) fn derive_stored_key_id(&self, parent: KeyId, external_id: &str) -> StoredKeyId {
+        let name = match StoredKeyId::parse_with_dashes(external_id) {
+            Some(digits) => format!("{parent} {digits}"),
+            None => format!("{parent} {external_id}"),
+        };
+        StoredKeyId::new(*self.keyring.name_id(Kind::StoredKey, "", &name).id())
+    }
+
+    pub(crate) fn unguarded_last_read_ms(&self, id: StoredKeyId) -> Option<u64> {
+        self.view.last_use(&stored_key_record_id(id)).map(|last| last.time.0)
+    }
+
+    /// The record that each change of a stored key rewrites. No stored key holds the empty name.
+    pub(crate) fn last_change_id(&self, parent: KeyId) -> RecordId {
+        self.stored_key_name_id(parent, "")
+    }
+
+    /// Changes whenever a stored key of `parent` does. Empty while older nodes may write.
+    pub(crate) fn unguarded_stored_keys_version(&self, parent: KeyId) -> Vec<u8> {
+        if !Feature::MovedStoredKeys.is_in(self.view.feature_level()) {
+            return Vec::new();
+        }
+        let digests = [
+            self.view.set_digest(&stored_key_set(parent)),
+            self.view.guard(&self.last_change_id(parent)),
+        ];
+        let [members, last_change] =
+            digests.map(|digest| digest.map(|it| it.0).unwrap_or_default());
+        sha256(&[&members, &last_change]).to_vec()
+    }
+
+    /// Guards only a "yes". The first stored key is a use of `parent`, which the caller must guard.
+    pub(crate) fn has_stored_keys(&mut self, parent: KeyId) -> bool {
+        self.unguarded_count_stored_keys(parent) > 0
+            && !self.children(stored_key_set(parent), 1).is_empty()
     }
 
     /// The stored key that holds `name` under `parent`.

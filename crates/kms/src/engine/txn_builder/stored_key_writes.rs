@@ -2,14 +2,15 @@
 //! for the key journal change in the same txn.
 
 use conclave_crypto::Secret;
-use conclave_proto::record;
-use conclave_store::newest_key_version;
+use conclave_proto::{Feature, record};
+use conclave_store::{RecordId, RecordUse, newest_key_version};
 use prost::Message;
 
 use super::TxnBuilder;
 use crate::engine::plan::DecideError;
 use crate::engine::reads::key_record_id;
 use crate::engine::reads::stored_keys::{deletion_record_id, stored_key_record_id};
+use crate::model::action::Action;
 use crate::model::stored_key::StoredKeyRecord;
 
 impl TxnBuilder<'_> {
@@ -34,11 +35,22 @@ impl TxnBuilder<'_> {
         }
         if old.is_none() {
             self.replace_write(newest_key_version::write(self.reads.unguarded_applied()));
+        } else if self.reads.has(Feature::MovedStoredKeys)? {
+            // Without a guard, so that changes of different stored keys do not conflict.
+            self.put_pointer(self.reads.last_change_id(new.parent), new);
         }
         let record = stored_key_record_id(new.id);
         self.put_child(key_record_id(new.parent), record, &new.encode());
         // Clients find their keys by names and attributes, so the journal saves every change.
         self.mark_unsaved(record, new.is_unsaved)
+    }
+
+    /// Records the time of a read. Like a key's last use, it conflicts with nothing.
+    pub(crate) fn record_read(&mut self, stored: &StoredKeyRecord) {
+        let record = stored_key_record_id(stored.id);
+        self.key_uses.extend(
+            Action::GetStoredKey.use_number().map(|operation| RecordUse { record, operation }),
+        );
     }
 
     /// Ends the wait for the journal, which needs no further copy.
@@ -56,8 +68,11 @@ impl TxnBuilder<'_> {
 
     fn put_name(&mut self, stored: &StoredKeyRecord) {
         let Some(name) = stored.held_name() else { return };
-        let record = self.reads.stored_key_name_id(stored.parent, name);
-        // In a restore, another stored key can lose the name in the same txn.
+        self.put_pointer(self.reads.stored_key_name_id(stored.parent, name), stored);
+    }
+
+    fn put_pointer(&mut self, record: RecordId, stored: &StoredKeyRecord) {
+        // In a restore, another stored key can lose its name in the same txn.
         self.writes.retain(|earlier| earlier.record != record);
         let pointer = record::StoredKeyName { stored_key: stored.id.bytes().to_vec() };
         let plaintext = Secret::from_vec(pointer.encode_to_vec());

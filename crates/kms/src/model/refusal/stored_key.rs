@@ -26,6 +26,8 @@ pub enum StoredKeyRefusal {
     AttributeExists { name: String },
     #[error("another stored key of {arn} has the name {name:?}; choose another name")]
     NameTaken { arn: String, name: String },
+    #[error("{given:?} already identifies the stored key {id}, until its final deletion")]
+    ExternalIdTaken { given: String, id: String },
     /// A retry came after the store had forgotten the outcome of the first attempt.
     #[error("the stored key {id} was already created by this request; do not retry")]
     Exists { id: String },
@@ -69,9 +71,10 @@ impl StoredKeyRefusal {
             Self::Unknown { .. } | Self::UnknownAttribute { .. } | Self::NoParent { .. } => {
                 Exception::NotFound
             }
-            Self::AttributeExists { .. } | Self::NameTaken { .. } | Self::Exists { .. } => {
-                Exception::AlreadyExists
-            }
+            Self::AttributeExists { .. }
+            | Self::NameTaken { .. }
+            | Self::ExternalIdTaken { .. }
+            | Self::Exists { .. } => Exception::AlreadyExists,
             Self::NameChanged { .. } => Exception::Conflict,
             Self::Limit { .. } | Self::AttributeLimit { .. } => Exception::LimitExceeded,
             Self::Transition { .. }

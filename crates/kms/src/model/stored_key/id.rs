@@ -23,6 +23,12 @@ impl StoredKeyId {
         hex::decode_to_slice(text, &mut id).ok().map(|()| Self(id))
     }
 
+    /// Also accepts the dashes of a UUID, which some clients add to any 32 digits.
+    pub(crate) fn parse_with_dashes(text: &str) -> Option<Self> {
+        let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+        if is_uuid { Self::parse(&text.replace('-', "")) } else { Self::parse(text) }
+    }
+
     pub(crate) fn from_stored(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }

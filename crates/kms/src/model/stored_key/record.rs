@@ -33,6 +33,9 @@ pub(crate) struct StoredKeyRecord {
     pub(crate) attributes: Attributes,
     /// Unreadable until the key journal has the record.
     pub(crate) is_unsaved: bool,
+    /// Empty without one.
+    pub(crate) external_id: String,
+    pub(crate) reactivations: u32,
 }
 
 impl StoredKeyRecord {
@@ -51,6 +54,8 @@ impl StoredKeyRecord {
             named_ms: stored.named_ms,
             attributes: Attributes::new(stored.attributes).ok_or(RecordError::Attributes)?,
             is_unsaved: stored.unsaved,
+            external_id: stored.external_id,
+            reactivations: stored.reactivations,
         })
     }
 
@@ -66,6 +71,8 @@ impl StoredKeyRecord {
             ciphertext: self.ciphertext.clone(),
             unsaved: self.is_unsaved,
             named_ms: self.named_ms,
+            external_id: self.external_id.clone(),
+            reactivations: self.reactivations,
         };
         Secret::from_vec(stored.encode_to_vec())
     }
@@ -80,6 +87,8 @@ impl StoredKeyRecord {
             dates: Some(self.dates),
             attributes: self.attributes.to_vec(),
             deletion_date_ms: self.deletion_ms().unwrap_or(0),
+            external_id: self.external_id.clone(),
+            last_read_ms: 0,
             unsaved: self.is_unsaved,
         }
     }
@@ -113,7 +122,7 @@ impl StoredKeyRecord {
         changed
     }
 
-    /// Moves on to `next`. No state ever comes back.
+    /// Moves on to `next`. Only [`Self::reactivate`] brings a state back.
     pub(crate) fn move_to(
         &mut self,
         next: StoredKeyState,
@@ -134,12 +143,31 @@ impl StoredKeyRecord {
         Ok(())
     }
 
+    /// Undoes a deactivation. A compromise is final.
+    pub(crate) fn reactivate(&mut self) -> Result<(), StoredKeyRefusal> {
+        if self.state != StoredKeyState::Deactivated {
+            let state = state_name(self.state);
+            return Err(StoredKeyRefusal::Transition {
+                id: self.id.to_string(),
+                state,
+                next: "active again",
+            });
+        }
+        self.state = StoredKeyState::Active;
+        self.dates.deactivated_ms = 0;
+        self.reactivations = self.reactivations.saturating_add(1);
+        Ok(())
+    }
+
     /// Takes the state of `other` if that is further on, as it can be in another history.
     pub(crate) fn catch_up_with(&mut self, other: &Self) {
-        if other.state <= self.state {
+        let progress =
+            |it: &Self| (it.state == StoredKeyState::Compromised, it.reactivations, it.state);
+        if progress(other) <= progress(self) {
             return;
         }
         self.state = other.state;
+        self.reactivations = other.reactivations;
         self.dates.activated_ms = other.dates.activated_ms;
         self.dates.deactivated_ms = other.dates.deactivated_ms;
         self.dates.compromised_ms = other.dates.compromised_ms;

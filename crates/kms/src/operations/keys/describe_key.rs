@@ -60,6 +60,7 @@ pub(crate) fn describe_own_key(
     let residency_rules = pins.map(|rule| rule.name.clone()).collect();
     let mut metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
     metadata.deletion_date_ms = txn.key_deletion_ms(key)?;
+    metadata.stored_key_count = txn.reads.unguarded_count_stored_keys(key.id);
     if metadata.aliases.iter().any(|alias| AliasName::service_in(alias).is_some()) {
         "AWS".clone_into(&mut metadata.key_manager);
     }

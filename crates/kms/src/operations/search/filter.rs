@@ -75,7 +75,7 @@ impl KeyFilter {
         tags.into_iter().chain(self.reads_last_use().then_some(KeyDetail::LastUse))
     }
 
-    /// Whether the search is for unused keys, in a period whose uses a recovery has lost in part.
+    /// Whether the search is for unused keys, in a period whose uses are not all known.
     pub(super) fn doubts_disuse(&self, uses_unknown_until_ms: Option<u64>) -> bool {
         self.unused_since_ms.is_some_and(|since_ms| Some(since_ms) <= uses_unknown_until_ms)
     }

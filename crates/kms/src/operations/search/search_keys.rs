@@ -221,6 +221,8 @@ impl SearchTurn<'_, '_> {
         }
         let last_use_ms = if filter.reads_last_use() { self.last_use_ms(key.id) } else { None };
         let unknown_ms = match filter.reads_last_use() {
+            // A client may be using a stored key that it has fetched long ago.
+            true if self.txn.reads.unguarded_count_stored_keys(key.id) > 0 => Some(u64::MAX),
             true => self.txn.reads.uses_unknown_until_ms(key.created_ms)?,
             false => None,
         };

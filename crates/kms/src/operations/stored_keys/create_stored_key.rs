@@ -14,7 +14,9 @@ use crate::model::stored_key::{
 };
 use crate::operations::encryption::{EncryptParams, encrypt};
 use crate::operations::prelude::*;
-use crate::params::stored_key::{NewValue, StoredKeyName, parse_attributes, parse_parent};
+use crate::params::stored_key::{
+    NewValue, StoredKeyName, parse_attributes, parse_external_id, parse_parent,
+};
 
 /// Stands for the id in the encryption context that the policies see. The real id depends on the
 /// request id, and so an approval could never cover it.
@@ -25,6 +27,8 @@ pub(crate) struct CreateStoredKey {
     parent: KeyRef,
     value: NewValue,
     name: StoredKeyName,
+    /// Empty for none.
+    external_id: String,
     attributes: Attributes,
     state: StoredKeyState,
 }
@@ -37,12 +41,31 @@ impl CreateStoredKey {
             parent: parse_parent(&request.key_id)?,
             value: NewValue::parse(request.r#type, value)?,
             name: StoredKeyName::parse(request.name)?,
+            external_id: parse_external_id(request.external_id)?,
             attributes: parse_attributes(request.attributes)?,
             state: match request.activate {
                 true => StoredKeyState::Active,
                 false => StoredKeyState::PreActive,
             },
         })
+    }
+
+    /// The id derives from the external id or the idempotency key, so a retry creates no second
+    /// stored key, even after the store has forgotten the outcome of the first attempt.
+    fn choose_id(&self, txn: &mut TxnBuilder<'_>, parent: KeyId) -> Result<StoredKeyId, Abort> {
+        if self.external_id.is_empty() {
+            let request = hex::encode(txn.idempotency_key());
+            let derived = txn.keyring.name_id(Kind::StoredKey, &txn.domain.account, &request);
+            return Ok(StoredKeyId::new(*derived.id()));
+        }
+        txn.require(Feature::MovedStoredKeys)?;
+        if let Some(holder) = txn.reads.stored_key_known_as(parent, &self.external_id)? {
+            let given = self.external_id.clone();
+            return Err(
+                StoredKeyRefusal::ExternalIdTaken { given, id: holder.id.to_string() }.into()
+            );
+        }
+        Ok(txn.reads.derive_stored_key_id(parent, &self.external_id))
     }
 
     /// The record, with the value under the current version of the parent.
@@ -78,6 +101,8 @@ impl CreateStoredKey {
             },
             name: self.name.as_str().to_owned(),
             named_ms: now_ms,
+            external_id: self.external_id.clone(),
+            reactivations: 0,
             attributes: self.attributes.clone(),
             // A given value waits too, because clients keep no copy of what they register.
             is_unsaved: txn.reads.journal_mode()? == JournalMode::Require,
@@ -100,25 +125,26 @@ impl Operation for CreateStoredKey {
         audit.require_action(Action::Encrypt.policy_name(), Target::Key(self.parent.clone()));
         audit.set_context(&value_context(NEW_ID.to_owned()));
         audit.put_non_empty(STORED_KEY_NAME, self.name.as_str());
+        audit.put_non_empty("ExternalId", &self.external_id);
         audit.put("Type", &type_name(&self.value.value_type));
         audit.put("State", state_name(self.state));
         audit.put("Value", if self.value.given.is_some() { "given" } else { "generated" });
     }
 
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
-        txn.require(Feature::StoredKeys)
+        txn.require(if self.external_id.is_empty() {
+            Feature::StoredKeys
+        } else {
+            Feature::MovedStoredKeys
+        })
     }
 }
 
 impl WriteOperation for CreateStoredKey {
-    /// The id derives from the idempotency key, so a retry creates no second stored key, even after
-    /// the store has forgotten the outcome of the first attempt.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let parent = find_parent(txn, &self.parent)?;
         check_parent(txn, &parent)?;
-        let request = hex::encode(txn.idempotency_key());
-        let derived = txn.keyring.name_id(Kind::StoredKey, &txn.domain.account, &request);
-        let id = StoredKeyId::new(*derived.id());
+        let id = self.choose_id(txn, parent.id)?;
         let stored = self.build(txn, &parent, id)?;
         if txn.reads.stored_key(id)?.is_some() {
             return Err(StoredKeyRefusal::Exists { id: id.to_string() }.into());
@@ -142,6 +168,7 @@ impl WriteOperation for CreateStoredKey {
         Response::CreateStoredKey(v1::CreateStoredKeyResponse {
             stored_key_id: id.to_string(),
             unsaved: outcome.is_unsaved,
+            external_id: self.external_id.clone(),
         })
     }
 }

@@ -41,6 +41,7 @@ impl ReadOperation for GetStoredKey {
         let Some(value) = decrypt_value(&parent, &stored) else {
             return Err(StoredKeyRefusal::Undecryptable { arn: txn.key_arn(&parent), id }.into());
         };
+        txn.record_read(&stored);
         Ok(Response::GetStoredKey(v1::GetStoredKeyResponse {
             metadata: Some(stored.to_metadata()),
             value: value.expose().to_vec(),

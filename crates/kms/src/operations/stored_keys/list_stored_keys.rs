@@ -30,7 +30,8 @@ pub(crate) struct ListStoredKeys {
 /// An empty field matches every stored key.
 #[derive(Debug)]
 struct StoredKeyFilter {
-    id: Option<StoredKeyRef>,
+    /// An id or an external id. Any other text names nothing.
+    id: Option<String>,
     name: StoredKeyName,
     value_type: StoredKeyType,
     state: Option<StoredKeyState>,
@@ -51,7 +52,7 @@ impl ListStoredKeys {
         let attributes = request.attributes.into_iter().map(parse_attribute);
         let id = Some(request.stored_key_id).filter(|id| !id.is_empty());
         let filter = StoredKeyFilter {
-            id: id.as_deref().map(StoredKeyRef::parse),
+            id,
             name: StoredKeyName::parse(request.name)?,
             value_type: request.r#type.unwrap_or_default(),
             state: parse_state(request.state)?,
@@ -76,14 +77,13 @@ impl ListStoredKeys {
     fn read_page(&self, txn: &mut TxnBuilder<'_>, parent: KeyId) -> Result<StoredKeyPage, Abort> {
         let name = self.filter.name.as_str();
         let single = match &self.filter.id {
-            Some(StoredKeyRef::Id(id)) => txn.reads.stored_key(*id)?,
-            Some(StoredKeyRef::Malformed(_)) => None,
+            Some(id) => txn.reads.stored_key_known_as(parent, id)?,
             None if name.is_empty() || self.filter.include_destroyed => {
                 return Ok(self.scan(txn, parent)?);
             }
             None => txn.reads.holder_of_name(parent, name)?,
         };
-        let single = single.filter(|it| it.parent == parent && self.filter.matches(it));
+        let single = single.filter(|it| self.filter.matches(it));
         Ok(StoredKeyPage { found: Vec::from_iter(single), next: None })
     }
 
@@ -116,7 +116,7 @@ impl Operation for ListStoredKeys {
         audit.add_key(&self.parent);
         audit.put_non_empty(STORED_KEY_NAME, self.filter.name.as_str());
         if let Some(id) = &self.filter.id {
-            audit.put(STORED_KEY_ID, &id.to_string());
+            audit.put(STORED_KEY_ID, &StoredKeyRef::parse(id).to_string());
         }
         if let Some(after) = self.after {
             audit.put("Marker", &after.to_string());
@@ -132,7 +132,12 @@ impl ReadOperation for ListStoredKeys {
         let mut stored_keys = Vec::with_capacity(found.len());
         for stored in &found {
             let deletion_date_ms = txn.stored_key_deletion_ms(parent.account, stored)?.unwrap_or(0);
-            stored_keys.push(v1::StoredKeyMetadata { deletion_date_ms, ..stored.to_metadata() });
+            let last_read_ms = txn.reads.unguarded_last_read_ms(stored.id).unwrap_or(0);
+            stored_keys.push(v1::StoredKeyMetadata {
+                deletion_date_ms,
+                last_read_ms,
+                ..stored.to_metadata()
+            });
         }
         if !self.include_attributes {
             stored_keys.iter_mut().for_each(|listed| listed.attributes.clear());
@@ -142,6 +147,7 @@ impl ReadOperation for ListStoredKeys {
             stored_keys,
             next_marker: next.map(|id| id.to_string()),
             truncated: next.is_some(),
+            version: txn.reads.unguarded_stored_keys_version(parent.id),
         }))
     }
 }

@@ -1,4 +1,5 @@
-//! UpdateStoredKey: changes the state, the name or one attribute, or undoes a destruction.
+//! UpdateStoredKey: changes the state, the name or one attribute, or undoes a destruction or a
+//! deactivation.
 //!
 //! The request names the change and not its result. With the guard on the record, no change of a
 //! concurrent caller is lost.
@@ -20,6 +21,7 @@ pub(crate) struct UpdateStoredKey {
 #[derive(Debug)]
 enum StoredKeyEdit {
     State(StoredKeyState),
+    Reactivate,
     Rename { from: StoredKeyName, to: StoredKeyName },
     AddAttribute(StoredKeyAttribute),
     AddSingleAttribute(StoredKeyAttribute),
@@ -36,6 +38,7 @@ impl UpdateStoredKey {
             Change::State(state) => {
                 Edit::State(parse_state(state)?.ok_or(Invalid::Missing { field: "state" })?)
             }
+            Change::Reactivate(_) => Edit::Reactivate,
             Change::Rename(v1::StoredKeyRenaming { from, to }) => {
                 Edit::Rename { from: StoredKeyName::parse(from)?, to: StoredKeyName::parse(to)? }
             }
@@ -61,6 +64,7 @@ impl Operation for UpdateStoredKey {
         self.named.describe(audit);
         match &self.edit {
             StoredKeyEdit::State(state) => audit.put("State", state_name(*state)),
+            StoredKeyEdit::Reactivate => audit.put("Reactivate", "true"),
             StoredKeyEdit::Rename { to, .. } => audit.put("NewName", to.as_str()),
             StoredKeyEdit::AddAttribute(it) | StoredKeyEdit::AddSingleAttribute(it) => {
                 audit.put("AddAttribute", &it.name);
@@ -81,6 +85,9 @@ impl WriteOperation for UpdateStoredKey {
     /// Works in every state of the parent, so that a compromise can be noted under a disabled key.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let parent = find_parent(txn, &self.named.parent)?;
+        if let StoredKeyEdit::Reactivate = self.edit {
+            txn.require(Feature::MovedStoredKeys)?;
+        }
         let old = match self.edit {
             StoredKeyEdit::Undelete { .. } => self.named.find_if(txn, &parent, |_| true)?,
             _ => self.named.find(txn, &parent)?,
@@ -117,6 +124,7 @@ impl StoredKeyEdit {
             Self::ModifyAttribute(it) => return stored.attributes.modify(it),
             Self::DeleteAttribute(it) => return stored.attributes.delete(it),
             Self::State(next) => stored.move_to(*next, now_ms)?,
+            Self::Reactivate => stored.reactivate()?,
             Self::Rename { from, .. } if from.as_str() != stored.name => {
                 return Err(StoredKeyRefusal::NameChanged { id });
             }

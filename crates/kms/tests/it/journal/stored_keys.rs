@@ -380,3 +380,38 @@ fn a_stored_key_comes_back_into_an_account_that_the_backup_lacks() {
     let got: v1::GetStoredKeyResponse = service.call("team.all", read).response();
     assert_eq!(got.value, [7; 32]);
 }
+
+#[test]
+fn salvage_keeps_an_external_id_and_a_reactivation_but_no_reactivation_outranks_a_compromise() {
+    let (mut service, parent) = with_parent("follow");
+    service.allow_moved_keys();
+    let empty = service.store.clone();
+    let id =
+        service.store_key(v1::CreateStoredKeyRequest { activate: true, ..import(&parent, "7") });
+    let record = RecordId::new(Kind::StoredKey, *parse_id(&id).bytes());
+    let saved = |service: &Service| {
+        let blob = service.store.blob(&record).unwrap().unwrap().to_vec();
+        JournalEntry {
+            records: vec![conclave_proto::record::JournalRecord {
+                id: record.to_bytes().to_vec(),
+                blob,
+            }],
+        }
+    };
+    service.must(KEEPER, move_to(&parent, &id, StoredKeyState::Deactivated));
+    let deactivated = service.store.clone();
+    let mut entries = vec![saved(&service)];
+    service.must(KEEPER, reactivate(&parent, &id));
+    entries.push(saved(&service));
+    service.store = deactivated.clone();
+    service.must(KEEPER, move_to(&parent, &id, StoredKeyState::Compromised));
+    let compromised = service.store.clone();
+    for (backup, state) in [
+        (empty, StoredKeyState::Active),
+        (deactivated, StoredKeyState::Active),
+        (compromised, StoredKeyState::Compromised),
+    ] {
+        restore(&mut service, &backup, &entries);
+        assert_eq!(service.stored_metadata(&parent, "7").state(), state);
+    }
+}

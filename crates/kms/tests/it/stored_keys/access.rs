@@ -136,7 +136,7 @@ fn an_approval_covers_one_creation_or_one_read() {
 }
 
 #[test]
-fn a_read_is_a_use_that_protects_the_parent_from_deletion() {
+fn a_read_is_a_use_of_the_parent_which_is_protected_even_without_one() {
     let mut service = Service::with_default_settings().with_keeper();
     let parent = service.key("");
     let id = service.store_key(create(&parent, "disk"));
@@ -144,7 +144,7 @@ fn a_read_is_a_use_that_protects_the_parent_from_deletion() {
     service.must(KEEPER, locate(&parent, "disk"));
     let ada = service.caller("ada");
     let deletion = schedule_deletion(&parent).try_into().unwrap();
-    service.decide(&ada, &deletion).reply.unwrap();
+    service.decide(&ada, &deletion).reply.unwrap_err();
 
     service.value_of(&parent, &id);
     assert_eq!(service.call_as(&ada, &deletion).verdict(), DENIED);

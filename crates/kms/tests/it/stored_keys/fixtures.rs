@@ -30,6 +30,18 @@ pub(crate) fn create(parent: &str, name: &str) -> v1::CreateStoredKeyRequest {
     }
 }
 
+pub(crate) fn import(parent: &str, external_id: &str) -> v1::CreateStoredKeyRequest {
+    v1::CreateStoredKeyRequest { external_id: external_id.to_owned(), ..create(parent, "") }
+}
+
+pub(crate) fn resolve(parent: &str, text: &str) -> v1::ListStoredKeysRequest {
+    v1::ListStoredKeysRequest { stored_key_id: text.to_owned(), ..list(parent) }
+}
+
+pub(crate) fn reactivate(parent: &str, id: &str) -> v1::UpdateStoredKeyRequest {
+    update(parent, id, Change::Reactivate(v1::StoredKeyReactivation {}))
+}
+
 pub(crate) fn get(parent: &str, id: &str) -> v1::GetStoredKeyRequest {
     v1::GetStoredKeyRequest { key_id: parent.to_owned(), stored_key_id: id.to_owned() }
 }
@@ -77,6 +89,10 @@ impl Service {
         self.store.write(vec![feature_level::raise_to(Feature::StoredKeys.level())]);
         self.add_role_holder("olga", KEEPER, &allow_stored_keys());
         self
+    }
+
+    pub(crate) fn allow_moved_keys(&mut self) {
+        self.store.write(vec![feature_level::raise_to(Feature::MovedStoredKeys.level())]);
     }
 
     /// Lets `operator` create a role, and a principal of the same name who holds it.

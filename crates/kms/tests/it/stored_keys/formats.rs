@@ -28,6 +28,7 @@ fn golden_stored_key() {
         ciphertext: vec![0x33],
         unsaved: true,
         named_ms: 7,
+        ..Default::default()
     };
     assert_eq!(
         hex::encode(stored.encode_to_vec()),
@@ -35,6 +36,9 @@ fn golden_stored_key() {
          41455318800222010720032a0c08011002180320042805300632016e3a080a016110011a017642013348\
          015007"
     );
+    let moved =
+        record::StoredKey { external_id: "7".to_owned(), reactivations: 2, ..Default::default() };
+    assert_eq!(hex::encode(moved.encode_to_vec()), "5a01376002");
     let name = record::StoredKeyName { stored_key: vec![0x11] };
     let due = record::ScheduledAction { key_id: vec![0x22], stored_key_id: vec![0x11] };
     assert_eq!(

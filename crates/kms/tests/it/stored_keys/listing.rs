@@ -129,3 +129,36 @@ fn a_stored_key_must_pass_every_filter() {
         assert_eq!(names.concat(), expected, "{request:?}");
     }
 }
+
+#[test]
+fn the_version_changes_with_each_change_under_the_parent_and_with_nothing_else() {
+    let (mut service, parent) = with_parent();
+    let read_version = |service: &mut Service| {
+        service.call(KEEPER, list(&parent)).response::<v1::ListStoredKeysResponse>().version
+    };
+    let [id, sibling] = ["a", "b"].map(|name| service.store_key(create(&parent, name)));
+    assert!(read_version(&mut service).is_empty());
+    assert!(conflicts(&mut service, destroy(&parent, &id), Service::allow_moved_keys));
+    let mut seen = vec![read_version(&mut service)];
+    let changes: [Result<Request, Refusal>; 5] = [
+        create(&parent, "").try_into(),
+        update(&parent, &id, Change::AddAttribute(attribute("group", 0, "x"))).try_into(),
+        rename(&parent, &id, "a", "").try_into(),
+        destroy(&parent, &id).try_into(),
+        undelete(&parent, &id, None).try_into(),
+    ];
+    for change in changes {
+        let caller = service.caller(KEEPER);
+        service.call_as(&caller, &change.unwrap()).reply.unwrap();
+        let version = read_version(&mut service);
+        assert!(!seen.contains(&version));
+        seen.push(version);
+    }
+    let other = service.key("");
+    let foreign = service.store_key(create(&other, ""));
+    service.must(KEEPER, destroy(&other, &foreign));
+    service.value_of(&parent, &id);
+    assert_eq!(seen.pop(), Some(read_version(&mut service)));
+    assert!(!conflicts(&mut service, destroy(&parent, &id), |it| it
+        .must(KEEPER, destroy(&parent, &sibling))));
+}

@@ -2,10 +2,12 @@
 
 mod access;
 mod deletion;
+mod external_ids;
 pub(crate) mod fixtures;
 mod formats;
 mod life;
 mod listing;
+mod protection;
 
 use conclave_audit::parameters::parameter;
 use conclave_input::time::DAY_MS;

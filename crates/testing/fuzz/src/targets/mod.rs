@@ -41,6 +41,7 @@ pub const TARGETS: &[Target] = &[
     wire::pkcs11::PKCS11_RESPONSE,
     wire::xks::XKS_CALL,
     wire::kmip::KMIP_REQUEST,
+    wire::kmip::KMIP_RESPONSE,
     wire::agent::TRANSIT_REQUEST,
     wire::agent::TRANSIT_EXPORT,
     wire::agent::KUBERNETES_SEED,

@@ -73,6 +73,7 @@ each![
     pkcs11_response,
     xks_call,
     kmip_request,
+    kmip_response,
     transit_request,
     transit_export,
     kubernetes_seed,

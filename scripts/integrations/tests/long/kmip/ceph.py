@@ -9,7 +9,7 @@ from integrations.harness.cluster import Cluster, audit, conclave, start_agent
 from integrations.harness.guide import Guide
 from integrations.harness.processes import listens, ok, run, wait_for
 from integrations.tests.kmip import ceph
-from integrations.tests.kmip.agent import PAGE, PARENT, PORT, SETUP
+from integrations.tests.kmip.agent import AS_KMIP, PAGE, PARENT, PORT, SETUP
 from integrations.tests.support.backup_store import wait_until_saved
 
 from lib.harness.tls import create_certificate
@@ -17,7 +17,6 @@ from lib.harness.tls import create_certificate
 NEEDS = ["radosgw"]
 BUCKET = "reports"
 OBJECT_BYTES = 100_000
-AS_KMIP = {"CONCLAVE_CLIENT_CERT": "kmip.pem", "CONCLAVE_CLIENT_KEY": "kmip.key"}
 
 
 class Bucket:
@@ -44,8 +43,9 @@ def main():
     cluster = Cluster(sections=f'[backup]\nto = "{backups}"\n')
     ceph.start_storage()
     with Guide(PAGE) as guide:
-        for heading in ("Unseal OpenBao", "Encrypt fields in MongoDB", "Cut clients off"):
+        for heading in ("Unseal OpenBao", "Encrypt fields in MongoDB", "Cut clients off", "Destroy a stored key"):
             guide.leave_to("scripts/integrations/tests/long/kmip/kmip_guide.py", heading)
+        guide.leave_to("scripts/integrations/tests/long/kmip/kmip_move.py", "Move keys from another server")
         guide.leave_to("scripts/packaging/tests/lifecycle", "Run the agent as a service")
         guide.replace("/etc/ceph", str(Path.cwd()))
         guide.follow(*SETUP, "Encrypt objects in Ceph")

@@ -71,6 +71,7 @@ def main():
     Cluster("--nodes 1")
     with Guide(PAGE) as guide:
         guide.leave_to("scripts/integrations/tests/long/kmip/ceph.py", "Encrypt objects in Ceph")
+        guide.leave_to("scripts/integrations/tests/long/kmip/kmip_move.py", "Move keys from another server")
         guide.leave_to("scripts/packaging/tests/lifecycle", "Run the agent as a service")
         guide.follow(*SETUP, "Encrypt fields in MongoDB", "Unseal OpenBao")
         fields = [check_pymongo(delegated) for delegated in (False, True)]
@@ -84,9 +85,9 @@ def main():
         assert [field.decrypt() for field in fields] == [FIELD, FIELD]
         ok("after a rotation of the parent, OpenBao unseals and pymongo unwraps")
 
-        guide.follow("Cut clients off")
-    assert conclave(f"stored-key describe {PARENT} --name invoices")["state"] == "deactivated"
-    ok("the destroyed stored key is back, with its name")
+        guide.follow("Cut clients off", "Destroy a stored key")
+    assert conclave(f"stored-key describe {PARENT} --name invoices")["state"] == "active"
+    ok("the destroyed stored key is back, with its name and its state")
 
 
 def check_pymongo(delegated):

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_agent::kmip::import::{Channel, ExchangeResult, SourceServer, import};
 use conclave_agent::kmip::{Engine, Item, Tag, Value};
 use conclave_agent::{CallError, Cluster};
 use conclave_proto::record::{StoredKeyKind, StoredKeyState, StoredKeyType};
@@ -14,6 +15,9 @@ use crate::Target;
 
 pub(crate) const KMIP_REQUEST: Target =
     Target { name: "kmip_request", run: kmip_request, valid: kmip_requests, smoke_cases: 4_000 };
+
+pub(crate) const KMIP_RESPONSE: Target =
+    Target { name: "kmip_response", run: kmip_response, valid: kmip_responses, smoke_cases: 1_000 };
 
 const ID: &str = "44444444444444444444444444444444";
 
@@ -29,6 +33,46 @@ fn kmip_request(input: &[u8]) -> bool {
     let is_printable = |line: &String| line.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     assert!(reply.failures.iter().all(is_printable), "{:?}", reply.failures);
     reply.failures.is_empty()
+}
+
+/// Imports from a server that answers every request with the input.
+fn kmip_response(input: &[u8]) -> bool {
+    let source = SourceServer::new(Box::new(FixedServer(input.to_vec())));
+    let importing = import(Arc::new(OneKeyCluster), "parent".to_owned(), source, Vec::new());
+    let report = importing.now_or_never().expect("both sides answer at once");
+    report.is_ok_and(|report| report.present > 0)
+}
+
+/// One response with the fields for all requests of an import.
+fn kmip_responses() -> Vec<Vec<u8>> {
+    let value =
+        Item::new(Tag::KEY_VALUE, vec![Item::new(Tag::KEY_MATERIAL, [1_u8; 32].as_slice())]);
+    let block = Item::new(Tag::KEY_BLOCK, vec![Item::new(Tag::KEY_FORMAT_TYPE, 1_u32), value]);
+    let payload = vec![
+        version(),
+        Item::new(Tag::LOCATED_ITEMS, 1_i32),
+        Item::new(Tag::UNIQUE_IDENTIFIER, "7"),
+        attribute("State", Value::Enumeration(3)),
+        attribute(
+            "Name",
+            vec![Item::new(Tag::NAME_VALUE, "disk"), Item::new(Tag::NAME_TYPE, 1_u32)].into(),
+        ),
+        attribute("Cryptographic Algorithm", Value::Enumeration(3)),
+        attribute("Cryptographic Length", Value::Integer(256)),
+        Item::new(Tag::OBJECT_TYPE, 2_u32),
+        Item::new(Tag::SYMMETRIC_KEY, vec![block]),
+    ];
+    let item =
+        vec![Item::new(Tag::RESULT_STATUS, 0_u32), Item::new(Tag::RESPONSE_PAYLOAD, payload)];
+    vec![Item::new(Tag::RESPONSE_MESSAGE, vec![Item::new(Tag::BATCH_ITEM, item)]).encode().to_vec()]
+}
+
+struct FixedServer(Vec<u8>);
+
+impl Channel for FixedServer {
+    fn exchange<'a>(&'a mut self, _: &'a [u8]) -> BoxFuture<'a, ExchangeResult> {
+        ready(Ok(self.0.clone().into())).boxed()
+    }
 }
 
 /// A request for each operation, and a batch that uses the ID Placeholder.

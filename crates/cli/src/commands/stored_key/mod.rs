@@ -1,36 +1,40 @@
 //! `conclave stored-key`: manages the data keys that the domain keeps for KMIP clients. No command
-//! reads a value.
+//! prints a value.
+
+mod import;
+mod show;
+
+use std::io::{self, IsTerminal};
 
 use clap::{Args, Subcommand};
 use conclave_client::{Client, ClientError};
-use conclave_inspect::all_pages;
 use conclave_kms::access::BuiltInRole;
-use conclave_kms::stored_keys::{state_name, type_name};
+use conclave_kms::stored_keys::state_name;
 use conclave_proto::record::{StoredKeyKind, StoredKeyState, StoredKeyType};
 use conclave_proto::v1::update_stored_key_request::Change;
 use conclave_proto::v1::{
     CreateStoredKeyRequest, CreateStoredKeyResponse, DestroyStoredKeyRequest,
     GetCallerIdentityRequest, KeyChange, ListStoredKeysRequest, StatusRequest, StoredKeyMetadata,
-    StoredKeyUndeletion, UpdateStoredKeyRequest,
+    StoredKeyReactivation, StoredKeyUndeletion, UpdateStoredKeyRequest,
 };
 use conclave_proto::{Exception, Feature, RefusalCause};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use self::show::{PAGE_MAX, describe, list};
 use crate::{
     app::App,
     error::CliError,
     key_arg::KeyArg,
-    output::{Format, lines, or_dash, table, with_meta},
+    output::{Format, lines, with_meta},
     time::utc,
 };
-
-/// The largest page size that the service accepts.
-const PAGE_MAX: i32 = 1_000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoredKeyCommand {
     /// Generate an AES key, and store it under a key.
     Create(CreateArgs),
+    /// Copy the objects of another KMIP server, with their identifiers.
+    Import(Box<import::ImportArgs>),
     /// List the stored keys of a key, oldest first.
     List {
         #[command(flatten)]
@@ -46,26 +50,46 @@ pub(crate) enum StoredKeyCommand {
         #[command(flatten)]
         stored: StoredKeyArg,
     },
+    /// Activate a stored key, or undo its deactivation.
+    Activate {
+        #[command(flatten)]
+        key: KeyArg,
+        #[command(flatten)]
+        stored: StoredKeyArg,
+    },
+    /// Tell the clients of a stored key to stop using it. They can still fetch it.
+    Deactivate {
+        #[command(flatten)]
+        key: KeyArg,
+        #[command(flatten)]
+        stored: StoredKeyArg,
+    },
     /// Hide a stored key from its clients at once, and delete it after 30 days.
     Destroy {
         #[command(flatten)]
         key: KeyArg,
         #[command(flatten)]
         stored: StoredKeyArg,
-        /// Deactivate the stored key first, if it is active. It can never become active again.
+        /// Deactivate the stored key first, if it is active.
         #[arg(long)]
         deactivate: bool,
+        /// Do not ask at a terminal.
+        #[arg(long)]
+        yes: bool,
     },
     /// Bring back a destroyed stored key.
     Undelete {
         #[command(flatten)]
         key: KeyArg,
         /// The id from `stored-key list --destroyed`.
-        #[arg(long, value_name = "ID")]
+        #[arg(long, value_name = "ID", value_parser = parse_non_empty)]
         id: String,
         /// Another name, if the former name is taken.
         #[arg(long, value_name = "NAME")]
         new_name: Option<String>,
+        /// Also make it active, which undoes `destroy --deactivate` completely.
+        #[arg(long)]
+        activate: bool,
     },
 }
 
@@ -87,7 +111,7 @@ pub(crate) struct CreateArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct StoredKeyArg {
-    /// The stored key's id.
+    /// The stored key's id, or its identifier in the server that it comes from.
     #[arg(long, value_name = "ID", value_parser = parse_non_empty)]
     id: Option<String>,
     /// The stored key's name.
@@ -110,29 +134,129 @@ pub(crate) async fn run(app: &App, command: StoredKeyCommand) -> Result<(), CliE
         StoredKeyCommand::Describe { key, stored } => {
             describe(app, &find(app, &client, key.name(), stored).await?)
         }
-        StoredKeyCommand::Destroy { key, stored, deactivate } => {
+        StoredKeyCommand::Import(args) => import::run(app, *args).await,
+        StoredKeyCommand::Activate { key, stored } => {
             let key_id = key.name();
-            let stored_key_id = match &stored.id {
-                Some(id) => id.clone(),
-                None => find(app, &client, key_id.clone(), stored).await?.stored_key_id,
-            };
-            let request = DestroyStoredKeyRequest { key_id, stored_key_id };
+            let stored = find(app, &client, key_id.clone(), stored).await?;
+            set_state(app, key_id, &stored, StoredKeyState::Active).await
+        }
+        StoredKeyCommand::Deactivate { key, stored } => {
+            let key_id = key.name();
+            let stored = find(app, &client, key_id.clone(), stored).await?;
+            set_state(app, key_id, &stored, StoredKeyState::Deactivated).await
+        }
+        StoredKeyCommand::Destroy { key, stored, deactivate, yes } => {
+            let key_id = key.name();
+            let stored = find_if_permitted(app, &client, key_id.clone(), stored).await?;
+            let is_refused = stored.deletion_date_ms != 0
+                || (stored.state() == StoredKeyState::Active && !deactivate);
+            if !is_refused {
+                confirm_destruction(app, &stored, yes)?;
+            }
+            let request = DestroyStoredKeyRequest { key_id, stored_key_id: stored.stored_key_id };
             if deactivate {
                 deactivate_if_active(app, request.clone()).await?;
             }
-            destroy(app, &client, request).await
+            destroy(app, &client, request, stored.last_read_ms).await
         }
-        StoredKeyCommand::Undelete { key, id, new_name } => {
-            let change = Some(Change::Undelete(StoredKeyUndeletion { name: new_name }));
-            let request = UpdateStoredKeyRequest { key_id: key.name(), stored_key_id: id, change };
-            let reply = app.wait("undeleting", client.update_stored_key(request)).await;
-            let reply = reply.map_err(explain_undelete)?;
-            let id = &reply.value.stored_key_id;
-            app.show(&with_meta(json!({ "stored_key_id": id }), &reply), |out| {
-                writeln!(out, "the stored key {id} is back")
-            })
+        StoredKeyCommand::Undelete { key, id, new_name, activate } => {
+            let key_id = key.name();
+            let named = StoredKeyArg { id: Some(id), name: None };
+            let stored = find_if_permitted(app, &client, key_id.clone(), named).await?;
+            undelete(app, key_id, &stored, new_name, activate).await
         }
     }
+}
+
+/// A script gets the warning, but no question.
+fn confirm_destruction(app: &App, stored: &StoredKeyMetadata, yes: bool) -> Result<(), CliError> {
+    let read = match stored.last_read_ms {
+        0 => "no read of this stored key is known".to_owned(),
+        read_ms => format!("this stored key was last read at {}", utc(read_ms)),
+    };
+    app.print_warning(&format!("warning: {read}. A client may fetch its key only when it starts, and lose its data without it."));
+    let is_person =
+        app.output() == Format::Table && io::stdin().is_terminal() && io::stderr().is_terminal();
+    if is_person && !yes {
+        app.confirm(&format!("Destroy the stored key {}?", stored.stored_key_id))
+    } else {
+        Ok(())
+    }
+}
+
+fn build_transition(
+    key_id: String,
+    stored: &StoredKeyMetadata,
+    next: StoredKeyState,
+) -> UpdateStoredKeyRequest {
+    let change = match next == StoredKeyState::Active && stored.state() != StoredKeyState::PreActive
+    {
+        true => Change::Reactivate(StoredKeyReactivation {}),
+        false => Change::State(next.into()),
+    };
+    UpdateStoredKeyRequest {
+        key_id,
+        stored_key_id: stored.stored_key_id.clone(),
+        change: Some(change),
+    }
+}
+
+/// A repetition succeeds.
+async fn set_state(
+    app: &App,
+    key_id: String,
+    stored: &StoredKeyMetadata,
+    next: StoredKeyState,
+) -> Result<(), CliError> {
+    let id = &stored.stored_key_id;
+    let mut json = json!({ "stored_key_id": id, "state": state_name(next) });
+    if stored.deletion_date_ms != 0 {
+        return Err(CliError::NotFound(
+            "the stored key is destroyed; see `conclave stored-key undelete`".to_owned(),
+        ));
+    }
+    if stored.state() != next {
+        let request = build_transition(key_id, stored, next);
+        let reply = app.wait("updating", app.client()?.update_stored_key(request)).await;
+        json = with_meta(json, &reply.map_err(explain_transition)?);
+    }
+    app.show(&json, |out| writeln!(out, "the stored key {id} is {}", state_name(next)))
+}
+
+async fn undelete(
+    app: &App,
+    key_id: String,
+    stored: &StoredKeyMetadata,
+    name: Option<String>,
+    activate: bool,
+) -> Result<(), CliError> {
+    let activation = build_transition(key_id, stored, StoredKeyState::Active);
+    let change = Some(Change::Undelete(StoredKeyUndeletion { name }));
+    let request = UpdateStoredKeyRequest { change, ..activation.clone() };
+    let reply = app.wait("undeleting", app.client()?.update_stored_key(request)).await;
+    let reply = reply.map_err(explain_undelete)?;
+    if activate && stored.state() != StoredKeyState::Active {
+        let client = app.client_without_request_id()?;
+        let hint = "The stored key is back, but not active.";
+        let activated = app.wait("activating", client.update_stored_key(activation)).await;
+        activated.map_err(|error| CliError::Hinted(Box::new(error.into()), hint))?;
+    } else if stored.state() == StoredKeyState::Deactivated {
+        app.print_warning("warning: it is still deactivated, which stops some clients; see `conclave stored-key activate`");
+    }
+    let id = &reply.value.stored_key_id;
+    app.show(&with_meta(json!({ "stored_key_id": id }), &reply), |out| {
+        writeln!(out, "the stored key {id} is back{}", if activate { ", and active" } else { "" })
+    })
+}
+
+fn explain_transition(error: ClientError) -> CliError {
+    if error.cause() != Some(RefusalCause::StoredKeyState) {
+        return error.into();
+    }
+    CliError::Hinted(
+        Box::new(error.into()),
+        "Only an active stored key can be deactivated, and a compromise is final.",
+    )
 }
 
 fn explain_undelete(error: ClientError) -> CliError {
@@ -205,7 +329,7 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
         ..CreateStoredKeyRequest::default()
     };
     let reply = app.wait("creating", client.create_stored_key(request)).await?;
-    let CreateStoredKeyResponse { stored_key_id: id, unsaved } = &reply.value;
+    let CreateStoredKeyResponse { stored_key_id: id, unsaved, .. } = &reply.value;
     if *unsaved {
         app.print_warning(
             "No client can read the stored key until the key journal has saved it; see `conclave backup journal status`.",
@@ -213,35 +337,6 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
     }
     let json = json!({ "stored_key_id": id, "unsaved": unsaved });
     app.show(&with_meta(json, &reply), |out| write!(out, "{}", lines([("id", id.clone())])))
-}
-
-async fn list(
-    app: &App,
-    client: &Client,
-    key_id: String,
-    include_destroyed: bool,
-) -> Result<(), CliError> {
-    let request = ListStoredKeysRequest {
-        key_id,
-        include_destroyed,
-        limit: Some(PAGE_MAX),
-        ..ListStoredKeysRequest::default()
-    };
-    let mut listed = app.wait("listing", all_pages(client, request)).await?.items;
-    listed.sort_by_key(|stored| stored.dates.unwrap_or_default().created_ms);
-    app.show(&json!({ "stored_keys": Vec::from_iter(listed.iter().map(to_json)) }), |out| {
-        let row = |stored: &StoredKeyMetadata| {
-            [
-                stored.stored_key_id.clone(),
-                or_dash(&stored.name),
-                type_of(stored),
-                describe_state(stored),
-                utc(stored.dates.unwrap_or_default().created_ms),
-            ]
-        };
-        let header = ["ID", "NAME", "TYPE", "STATE", "CREATED"];
-        writeln!(out, "{}", table(header, listed.iter().map(row)))
-    })
 }
 
 /// An id also finds a destroyed stored key, which holds no name.
@@ -268,28 +363,22 @@ async fn find(
     })
 }
 
-fn describe(app: &App, stored: &StoredKeyMetadata) -> Result<(), CliError> {
-    let mut json = to_json(stored);
-    let attributes = stored.attributes.iter();
-    json["attributes"] = attributes
-        .map(|it| json!({ "name": it.name, "index": it.index, "hex": hex::encode(&it.value) }))
-        .collect();
-    let dates = stored.dates.unwrap_or_default();
-    let time = |ms| if ms == 0 { or_dash("") } else { utc(ms) };
-    let names: Vec<_> = stored.attributes.iter().map(|it| it.name.as_str()).collect();
-    let text = lines([
-        ("id", stored.stored_key_id.clone()),
-        ("name", or_dash(&stored.name)),
-        ("type", type_of(stored)),
-        ("state", describe_state(stored)),
-        ("created", time(dates.created_ms)),
-        ("changed", time(dates.changed_ms)),
-        ("activated", time(dates.activated_ms)),
-        ("deactivated", time(dates.deactivated_ms)),
-        ("compromised", time(dates.compromised_ms)),
-        ("attributes", or_dash(&names.join(", "))),
-    ]);
-    app.show(&json, |out| write!(out, "{text}"))
+/// A change by id needs no right to list. The result then has only the id, as for an unknown one.
+async fn find_if_permitted(
+    app: &App,
+    client: &Client,
+    key_id: String,
+    named: StoredKeyArg,
+) -> Result<StoredKeyMetadata, CliError> {
+    let Some(stored_key_id) = named.id.clone() else {
+        return find(app, client, key_id, named).await;
+    };
+    match find(app, client, key_id, named).await {
+        Err(CliError::NotFound(_)) => {}
+        Err(CliError::Client(error)) if error.name() == Exception::AccessDenied.name() => {}
+        result => return result,
+    }
+    Ok(StoredKeyMetadata { stored_key_id, ..Default::default() })
 }
 
 /// `--request-id` belongs to the destruction, so this call has an id of its own.
@@ -314,45 +403,16 @@ async fn destroy(
     app: &App,
     client: &Client,
     request: DestroyStoredKeyRequest,
+    last_read_ms: u64,
 ) -> Result<(), CliError> {
     let reply = app.wait("destroying", client.destroy_stored_key(request)).await?;
     let id = &reply.value.stored_key_id;
     let deletion_ms = reply.value.deletion_date_ms;
-    let json = json!({ "stored_key_id": id, "deletion_ms": deletion_ms });
+    let last_read_ms = (last_read_ms != 0).then_some(last_read_ms);
+    let json =
+        json!({ "stored_key_id": id, "deletion_ms": deletion_ms, "last_read_ms": last_read_ms });
     app.show(&with_meta(json, &reply), |out| {
         let until = utc(deletion_ms);
         writeln!(out, "the stored key {id} is destroyed; it can be undeleted until {until}")
-    })
-}
-
-fn type_of(stored: &StoredKeyMetadata) -> String {
-    type_name(&stored.r#type.clone().unwrap_or_default())
-}
-
-fn describe_state(stored: &StoredKeyMetadata) -> String {
-    let state = state_name(stored.state());
-    match stored.deletion_date_ms {
-        0 if stored.unsaved => format!("{state}, waits for the key journal"),
-        0 => state.to_owned(),
-        deletion_ms => format!("destroyed, kept until {}", utc(deletion_ms)),
-    }
-}
-
-fn to_json(stored: &StoredKeyMetadata) -> Value {
-    let dates = stored.dates.unwrap_or_default();
-    let time = |ms: u64| (ms != 0).then_some(ms);
-    json!({
-        "stored_key_id": stored.stored_key_id,
-        "name": Some(&stored.name).filter(|name| !name.is_empty()),
-        "type": type_of(stored),
-        "state": state_name(stored.state()),
-        "unsaved": stored.unsaved,
-        "created_ms": dates.created_ms,
-        "changed_ms": dates.changed_ms,
-        "activated_ms": time(dates.activated_ms),
-        "deactivated_ms": time(dates.deactivated_ms),
-        "compromised_ms": time(dates.compromised_ms),
-        "destroyed_ms": time(dates.destroyed_ms),
-        "deletion_ms": time(stored.deletion_date_ms),
     })
 }
