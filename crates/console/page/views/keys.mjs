@@ -154,6 +154,15 @@ function keysAsCsv(keys) {
     created: day(key.created_ms),
     last_use: describeUse(key),
   }));
-  const columns = ["id", "aliases", "state", "spec", "description", "tags", "created", "last_use", "stored_keys"];
-  return csvButton("keys", rows, columns);
+  return csvButton("keys", rows, [
+    "id",
+    "aliases",
+    "state",
+    "spec",
+    "description",
+    "tags",
+    "created",
+    "last_use",
+    "stored_keys",
+  ]);
 }
