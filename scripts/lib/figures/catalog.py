@@ -54,6 +54,7 @@ TABLES = {
     "operations": Tables("measure/operations"),
     "xks": Tables("measure/xks"),
     "kmip": Tables("measure/kmip"),
+    "kmip-pages": Tables("measure/kmip-pages"),
     "pkcs11": Tables("measure/pkcs11"),
     "key-journal": Tables("measure/key-journal"),
     "failover": Tables("soak/failover", ("limits",)),
