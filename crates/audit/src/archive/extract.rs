@@ -25,6 +25,8 @@ pub struct Extractor {
     detector: RepeatDetector,
     /// The requests of this file and of the minutes before it.
     requests: VecDeque<Request>,
+    /// The position of the tally of each request of this file. These are the last `requests`.
+    request_tallies: Vec<usize>,
     /// The fold has got all entries from this index up to `next`.
     first: u64,
     next: u64,
@@ -39,8 +41,6 @@ struct Request {
     index: u64,
     time_ms: u64,
     fingerprint: Fingerprint,
-    /// `None` for a request of an earlier file.
-    tally: Option<usize>,
 }
 
 impl Extractor {
@@ -96,12 +96,14 @@ impl Extractor {
         let known = self.requests.partition_point(|request| request.index < extract.repeats_from);
         let retries = self.requests.range(known..).filter(|it| !it.fingerprint.is_first);
         let retried: HashSet<u64> = retries.map(|it| it.fingerprint.digest).collect();
-        for (position, request) in self.requests.iter_mut().enumerate() {
+        let tallies = std::mem::take(&mut self.request_tallies);
+        let earlier = self.requests.len() - tallies.len();
+        for (position, request) in self.requests.iter().enumerate() {
             let is_repeat = position >= known
                 && retried.contains(&request.fingerprint.digest)
                 && detector.push(request.fingerprint);
-            if let Some(tally) = request.tally.take() {
-                extract.tallies[tally].repeats += u64::from(is_repeat);
+            if position >= earlier {
+                extract.tallies[tallies[position - earlier]].repeats += u64::from(is_repeat);
             }
         }
         extract.awaits_attempt = detector.awaits_attempt(extract.last_ms);
@@ -141,26 +143,25 @@ impl Extractor {
         let index = next.index;
         if index != self.next {
             self.requests.clear();
+            self.request_tallies.clear();
             self.first = index;
         }
         self.next = index.saturating_add(1);
         if let Some(fingerprint) = self.detector.fingerprint(&next.entry) {
-            // A ring touches all its memory, so doubling it would waste up to 30 MB on the leader.
+            // A ring touches all its memory, so doubling it would waste up to 20 MB on the leader.
             if self.requests.len() == self.requests.capacity() {
                 self.requests.reserve_exact(self.requests.len() / 16 + 64);
             }
-            self.requests.push_back(Request {
-                index,
-                time_ms: next.data.time_ms,
-                fingerprint,
-                tally,
-            });
+            self.requests.push_back(Request { index, time_ms: next.data.time_ms, fingerprint });
+            self.request_tallies.extend(tally);
         }
     }
 
     fn forget_old_requests(&mut self, now_ms: u64) {
         let old = self.requests.partition_point(|it| it.time_ms < now_ms.saturating_sub(WINDOW_MS));
-        self.requests.drain(..old.max(self.requests.len().saturating_sub(REQUESTS_MAX)));
+        let surplus = self.requests.len().saturating_sub(REQUESTS_MAX);
+        let earlier = self.requests.len() - self.request_tallies.len();
+        self.requests.drain(..old.max(surplus).min(earlier));
         self.requests.shrink_to(2 * self.requests.len());
     }
 }
