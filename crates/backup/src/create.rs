@@ -15,8 +15,7 @@ use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
 use crate::scratch::{ScratchFile, ScratchReader};
 use crate::shared_segments::SharedSegments;
-use crate::storage::blocking;
-use crate::verify::{DownloadedBackup, SnapshotContents, read_segment};
+use crate::verify::{DownloadedBackup, SEGMENT_FILE_BYTES_MAX, SnapshotContents, verify_segment};
 
 /// An open node: in this process for a scheduled backup, or behind the gRPC API.
 pub trait BackupSource: Sync {
@@ -98,7 +97,14 @@ impl Repository {
             }
             let file = fetch_segment(source, manifest, segment).await?;
             self.write(&segment.object(), Cursor::new(&file)).await?;
-            self.segment_file(manifest, segment).await?;
+            let stored = self.read(&segment.object(), SEGMENT_FILE_BYTES_MAX).await;
+            // Equal bytes need no second pass over the hashes. Otherwise that pass names the defect.
+            let stored = stored.map_err(|defect| defect.of(&manifest.id))?;
+            if stored != file {
+                verify_segment(manifest, segment, stored)
+                    .await
+                    .map_err(|defect| defect.of(&manifest.id))?;
+            }
             written_bytes += file.len() as u64;
         }
         self.write(&manifest.snapshot_object(), snapshot).await?;
@@ -125,10 +131,7 @@ async fn fetch_segment<S: BackupSource>(
     segment: &Segment,
 ) -> Result<Vec<u8>, S::Error> {
     let file = source.segment(segment).await?;
-    let domain = manifest.domain.0;
-    let segment = segment.clone();
-    let file = blocking(move || read_segment(domain, &segment, &file, drop).map(|()| file)).await;
-    Ok(file.map_err(BackupError::InvalidSource)?)
+    Ok(verify_segment(manifest, segment, file).await.map_err(BackupError::InvalidSource)?)
 }
 
 /// Receives the snapshot into a temporary file, and the manifest into memory.

@@ -183,9 +183,7 @@ impl Repository {
     ) -> Result<Vec<u8>, BackupError> {
         let file = self.read(&segment.object(), SEGMENT_FILE_BYTES_MAX).await;
         let file = file.map_err(|defect| defect.of(&manifest.id))?;
-        let (domain, segment) = (manifest.domain.0, segment.clone());
-        let file = blocking(move || read_segment(domain, &segment, &file, drop).map(|()| file));
-        file.await.map_err(|defect| defect.of(&manifest.id))
+        verify_segment(manifest, segment, file).await.map_err(|defect| defect.of(&manifest.id))
     }
 
     pub(crate) async fn copy_snapshot(
@@ -224,6 +222,17 @@ impl Repository {
         }
         Ok(())
     }
+}
+
+/// Verifies a segment file on a blocking thread, and returns it.
+pub(crate) async fn verify_segment(
+    manifest: &Manifest,
+    segment: &Segment,
+    file: Vec<u8>,
+) -> Result<Vec<u8>, Defect> {
+    let domain = manifest.domain.0;
+    let segment = segment.clone();
+    blocking(move || read_segment(domain, &segment, &file, drop).map(|()| file)).await
 }
 
 /// Verifies a segment file, and gives each entry to `take`.
