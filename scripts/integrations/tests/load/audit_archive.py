@@ -5,8 +5,9 @@ Goes on after a missed limit, and fails at the end. The limits are:
 - At half of the highest rate of single Encrypts, the archive lags by at most three segments, and a node has at most
   two windows. The load pauses whenever it is ahead of that rate, so it comes in bursts of a fraction of a second.
 - With the larger history, a node's disk and memory, a join, a backup and a restore cost at most 1.2 times as much.
-  Both sizes are rounded, so that the newest segment is a quarter full. The three nodes never restart.
-- `audit usage` is at least 20 times as fast as on a second cluster, whose nodes hold the whole log.
+  Each history has its own cluster, and the two take turns, because the speed of a shared machine drifts. Both sizes
+  are rounded, so that the newest segment is a quarter full. The nodes never restart.
+- `audit usage` is at least 20 times as fast as on a third cluster, whose nodes hold the whole log.
 
 A smoke run also needs a release build, and is too small to meet the limits:
 
@@ -21,8 +22,9 @@ import signal
 import statistics
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from subprocess import Popen
 
@@ -51,6 +53,7 @@ PEAK_SECS = 5
 POLL_SECS = 0.05
 PACE_SECS = 0.2
 WAIT_SECS_MAX = 600
+LOAD_SECS_MAX = 1_800
 # The allocator returns free memory after a second.
 REST_SECS = 3
 
@@ -64,7 +67,7 @@ def launch() -> None:
     parser.add_argument("--clients", type=int, nargs="+", default=[64, 128, 256], help="tried for the highest rate")
     parser.add_argument("--seconds", type=int, default=600, help="the duration of the steady load")
     parser.add_argument("--backlog", type=int, default=400_000, help="entries that arrive while the store hangs")
-    parser.add_argument("--baseline", type=int, help="entries of the second cluster; by default, those of the first")
+    parser.add_argument("--baseline", type=int, help="entries of the cluster without an archive; by default, LARGE")
     parser.add_argument("--rounds", type=int, default=5, help="runs for each median")
     settings = parser.parse_args()
     if min(*settings.entries, settings.seconds, settings.backlog, settings.baseline or 1, settings.rounds) < 1:
@@ -76,49 +79,79 @@ def main() -> None:
     settings = argparse.Namespace(**json.loads(Path("settings.json").read_text()))
     binary = Path("bin/conclave").resolve()
     store = BackupStore()
-    Path("sections.toml").write_text(archive_sections(settings.window_gib))
+    misses: list[str] = []
+
+    @contextmanager
+    def start(suffix: str) -> Iterator[Benchmark]:
+        Path(f"sections{suffix}.toml").write_text(archive_sections(settings.window_gib, suffix))
+        with running(binary, f"{FLAGS} --node-config sections{suffix}.toml") as cluster:
+            cluster.json("key create --alias hot")
+            yield Benchmark(cluster, suffix, store, settings, misses)
+
     print(f"Three nodes and SeaweedFS on {os.cpu_count()} cores, with a window of {settings.window_gib} GiB.")
-    with running(binary, f"{FLAGS} --node-config sections.toml") as cluster:
-        benchmark = Benchmark(cluster, store, settings)
-        size, usage_ms = benchmark.run()
+    with start("") as old:
+        old.grow_old()
+        with start("-young") as young:
+            young.grow_young()
+            old.compare_costs(young)
+        usage_ms = old.measure_usage()
     with running(binary, FLAGS) as cluster:
-        benchmark.compare_usage(cluster, size, usage_ms)
-    if benchmark.misses:
-        sys.exit("Beyond the limit: " + "; ".join(benchmark.misses))
+        old.compare_usage(cluster, usage_ms)
+    if misses:
+        sys.exit("Beyond the limit: " + "; ".join(misses))
 
 
+@dataclass
 class Benchmark:
-    def __init__(self, cluster: GrowingCluster, store: BackupStore, settings: argparse.Namespace) -> None:
-        self.cluster = cluster
-        self.store = store
-        self.settings = settings
-        self.window_bytes = settings.window_gib * 1024 * MIB
-        self.misses: list[str] = []
+    """A cluster with an archive."""
 
-    def run(self) -> tuple[int, float]:
-        """Returns the final size of the log, and the milliseconds of `audit usage`."""
-        self.cluster.json("key create --alias hot")
+    cluster: GrowingCluster
+    # Ends the names of its locations in the bucket.
+    suffix: str
+    store: BackupStore
+    settings: argparse.Namespace
+    misses: list[str]
+    # The entries and the costs right after the cluster was filled.
+    size: int = 0
+    costs: Row = field(default_factory=dict)
+
+    @property
+    def window_bytes(self) -> float:
+        return float(self.settings.window_gib * 1024 * MIB)
+
+    def grow_old(self) -> None:
+        """Puts at least the larger number of entries into the archive, and measures its rates on the way."""
         begin_table("the archive", "measured")
         clients, peak = self.find_peak()
-        # The smaller size is rounded down, and all entries of the larger one are in the archive.
-        segment_entries = SEGMENT_BYTES / self.entry_bytes()
-        small_size = self.fill(int(self.settings.entries[0] / segment_entries - NEWEST_BYTES / SEGMENT_BYTES))
-        self.check("the smaller history exceeds the window", self.cluster.json("audit status")["first"] > 0)
-        small = self.measure_costs()
+        self.show(f"highest rate of single Encrypts, with {clients} clients, 1/s", peak)
         self.keep_pace(clients, peak / 2)
         self.catch_up()
-        size = self.fill(int(self.settings.entries[1] / segment_entries) + 1)
+        self.fill(int(self.settings.entries[1] * self.entry_bytes() / SEGMENT_BYTES) + 1)
         archived = self.cluster.json("audit status")["targets"][0]["acknowledged"]
         for folder in ("entries/", "summaries/"):
             stored_bytes = sum(self.store.archive_sizes(folder).values())
             self.show(f"compressed bytes per entry in `{folder}`", f"{stored_bytes / archived:.2f}")
 
-        large = self.measure_costs()
-        begin_table("cost", f"{small_size:,} entries", f"{size:,} entries", "ratio")
-        for name in small:
-            ratio = large[name] / small[name]
-            self.show(name, small[name], large[name], f"{ratio:.2f}", is_met=ratio <= RATIO_MAX)
-        return size, self.measure_usage()
+    def grow_young(self) -> None:
+        """Serves as many clients as the old cluster, and at most the smaller number of entries."""
+        self.find_peak()
+        self.fill(int((self.settings.entries[0] * self.entry_bytes() - NEWEST_BYTES) / SEGMENT_BYTES))
+        self.check("the smaller history exceeds the window", self.cluster.json("audit status")["first"] > 0)
+
+    def compare_costs(self, young: "Benchmark") -> None:
+        for measure in (Benchmark.back_up_and_restore, Benchmark.join):
+            turns: list[tuple[Benchmark, list[Row]]] = [(young, []), (self, [])]
+            for _ in range(self.settings.rounds):
+                for side, rows in turns:
+                    rows.append(measure(side))
+                    say(f"at {side.size:,} entries: {describe(rows[-1])}")
+                turns.reverse()
+            for side, rows in turns:
+                side.costs |= medians(rows)
+        begin_table("cost", f"{young.size:,} entries", f"{self.size:,} entries", "ratio")
+        for name, cost in self.costs.items():
+            ratio = cost / young.costs[name]
+            self.show(name, young.costs[name], cost, f"{ratio:.2f}", is_met=ratio <= RATIO_MAX)
 
     def find_peak(self) -> tuple[int, float]:
         rates = {}
@@ -127,7 +160,6 @@ class Benchmark:
             self.check(f"no errors with {clients} clients", not result["errors"])
             rates[clients] = result["ops_per_second"]
         best = max(rates, key=rates.__getitem__)
-        self.show(f"highest rate of single Encrypts, with {best} clients, 1/s", rates[best])
         return best, rates[best]
 
     def keep_pace(self, clients: int, rate: float) -> None:
@@ -161,8 +193,8 @@ class Benchmark:
         entries = self.cluster.json("audit status")["targets"][0]["acknowledged"] - before["targets"][0]["acknowledged"]
         self.show(f"archiving and trimming a backlog of {entries:,} entries, 1/s", entries / seconds)
 
-    def fill(self, segments: int) -> int:
-        """Fills at least so many segments and a quarter, and returns the number of entries."""
+    def fill(self, segments: int) -> None:
+        """Fills at least so many segments and a quarter, and measures the disks and the memory."""
         end = segments * SEGMENT_BYTES + NEWEST_BYTES
         while end - MIB < self.position():
             end += SEGMENT_BYTES
@@ -172,12 +204,13 @@ class Benchmark:
         # Single requests push the large batches out of the Raft log, which keeps the entries of three snapshots.
         self.load_until("--clients 1", end)
         self.wait_for_archive()
-        return self.cluster.size()
+        self.size = self.cluster.size()
+        self.costs = self.measure_space()
 
     def load_until(self, flags: str, position: float) -> None:
         with start_load(self.cluster, flags) as load:
             processes.wait_while_running(
-                "the load", load, Path("load.log"), lambda: self.position() >= position, WAIT_SECS_MAX, POLL_SECS
+                "the load", load, Path("load.log"), lambda: self.position() >= position, LOAD_SECS_MAX, POLL_SECS
             )
 
     def wait_for_archive(self) -> None:
@@ -186,7 +219,7 @@ class Benchmark:
         lag_max = (self.position() % SEGMENT_BYTES + SEGMENT_BYTES / 4) / self.entry_bytes()
         wait_for("the archive", lambda: self.cluster.json("audit status")["targets"][0]["lag"] < lag_max, WAIT_SECS_MAX)
 
-    def measure_costs(self) -> Row:
+    def measure_space(self) -> Row:
         cluster = self.cluster
         wait_for_index(cluster)
         time.sleep(REST_SECS)
@@ -199,20 +232,13 @@ class Benchmark:
             "anonymous memory of a follower, MiB": statistics.median(memory.values()),
         }
         say(f"at {cluster.size():,} entries, led by {leader}: {describe(costs)}")
-        return costs | self.repeat(self.back_up_and_restore) | self.repeat(self.join)
-
-    def repeat(self, measure: Callable[[], Row]) -> Row:
-        rows = []
-        for _ in range(self.settings.rounds):
-            rows.append(measure())
-            say(describe(rows[-1]))
-        return medians(rows)
+        return costs
 
     def back_up_and_restore(self) -> Row:
         """The repository is empty. The restored node has no archive, so that it adds no second history."""
         cluster = self.cluster
         node = cluster.configure_node()
-        location = f"s3://{BUCKET}/{node.name}"
+        location = f"s3://{BUCKET}/{node.name}{self.suffix}"
         began = time.monotonic()
         cluster.json(f"backup create --to {location}")
         row = {"a full backup, ms": milliseconds_since(began)}
@@ -229,7 +255,7 @@ class Benchmark:
 
     def join(self) -> Row:
         cluster = self.cluster
-        with cluster.empty_node(archive_sections(self.settings.window_gib)) as node:
+        with cluster.empty_node(archive_sections(self.settings.window_gib, self.suffix)) as node:
             began = time.monotonic()
             cluster.json(f"--timeout {WAIT_SECS_MAX} node add {node.name}={node.peer} {cluster.shares}")
             cluster.repeat("encrypt hot", at=node.api)
@@ -249,13 +275,13 @@ class Benchmark:
         self.show(f"{runs[0][1]:,} Encrypts with the archive, ms", usage_ms)
         return usage_ms
 
-    def compare_usage(self, baseline: GrowingCluster, size: int, usage_ms: float) -> None:
+    def compare_usage(self, baseline: GrowingCluster, usage_ms: float) -> None:
         baseline.json("key create --alias hot")
-        baseline.fill(self.settings.baseline or size)
+        baseline.fill(self.settings.baseline or self.size)
         wait_for_index(baseline)
         baseline_ms, encrypts = time_usage(baseline)
         self.show(f"{encrypts:,} Encrypts on nodes without an archive, one run, ms", baseline_ms)
-        scale = size / baseline.size()
+        scale = self.size / baseline.size()
         speedup = baseline_ms * scale / usage_ms
         name = f"times as fast, with that run scaled by {scale:.2f} to the same size"
         self.show(name, f"{speedup:.1f}", is_met=speedup >= SPEEDUP_MIN)
@@ -287,7 +313,7 @@ class Benchmark:
 @contextmanager
 def start_load(cluster: GrowingCluster, flags: str) -> Iterator[Popen[bytes]]:
     """Encrypts until the end of the block."""
-    command = [cluster.conclave, *f"bench hot --size 16 --seconds {sandbox.LANE_SECS_MAX} {flags}".split()]
+    command = [cluster.conclave, *f"bench hot --size 16 --seconds {LOAD_SECS_MAX} {flags}".split()]
     with open("load.log", "wb") as log, processes.start(command, Path.cwd(), cluster.env, log) as load:
         yield load
 

@@ -94,8 +94,9 @@ class BackupStore:
         return True
 
 
-def archive_sections(local_gib: float) -> str:
-    return f'{SECTION}[audit]\narchive_to = "{ARCHIVE}"\nlocal_gib = {local_gib}\n'
+def archive_sections(local_gib: float, suffix: str = "") -> str:
+    """A second cluster needs a `suffix` for its locations."""
+    return f'[backup]\nto = "{LOCATION}{suffix}"\n[audit]\narchive_to = "{ARCHIVE}{suffix}"\nlocal_gib = {local_gib}\n'
 
 
 def wait_until_saved(cluster: Cluster) -> None:
