@@ -171,6 +171,6 @@ pub use model::spec::{KeySpec, KeyUsage, Origin, VERSIONS_MAX};
 pub use operations::admin::{AdminStep, ReadAudit};
 pub use operations::environment::any_environment;
 pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;
-pub use operations::search::refresh_catalog;
+pub use operations::search::{refresh_catalog, refresh_written_keys};
 #[doc(hidden)]
 pub use operations::signing::verify_published;

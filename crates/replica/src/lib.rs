@@ -118,5 +118,5 @@ pub use replica::{
 pub use rollback::{DiskPosition, DurablePosition};
 pub use service::ReplicationService;
 pub use snapshot::{SnapshotError, SnapshotFileError};
-pub use state_machine::{AppliedView, ApplyError, ChangeBuffer, IndexError};
+pub use state_machine::{AppliedView, ApplyError, ChangeBuffer, IndexError, WrittenKeys};
 pub use types::{PeerNode, RaftId};

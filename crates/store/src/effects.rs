@@ -23,8 +23,8 @@ pub struct ApplyEffects {
     pub chain_entries: Vec<AppendedEntry>,
     /// Whether a chain entry started a new segment.
     pub rolled: bool,
-    /// The result of a checkpoint command.
-    pub checkpoint: Option<StateCheckpoint>,
+    /// Whether the command asks for a [`State::checkpoint`](crate::State::checkpoint).
+    pub is_checkpoint: bool,
     /// The result of a successful session registration.
     pub registered: Option<RegisteredSession>,
 }

@@ -113,11 +113,6 @@ impl MemoryStore {
         &self.state
     }
 
-    /// Mutable access to the state, as [`State::state_digest`] requires.
-    pub fn state_mut(&mut self) -> &mut State {
-        &mut self.state
-    }
-
     /// The whole audit chain.
     pub fn chain_entries(&self) -> &[ChainEntry] {
         &self.chain_entries

@@ -77,7 +77,7 @@ impl State {
             audit_size: self.head.size,
             audit_hash: self.head.hash.to_vec(),
             audit_frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
-            state_digest: self.records.peek_digest().to_vec(),
+            state_digest: self.records.digest().to_vec(),
             records: self.records.len() as u64,
             sessions: self.sessions.len() as u64,
             idempotency_keys: self.idempotency_keys.len() as u64,
@@ -133,7 +133,7 @@ pub enum SnapshotError<E> {
     Blob { record: RecordId, source: E },
     /// The blob does not match the record's digest.
     #[error(
-        "the blob of record {record} is damaged on this node's disk; replace the node with `conclave node replace`"
+        "the blob of record {record} is damaged on this node's disk; restart the node, which rebuilds its cache"
     )]
     Damaged { record: RecordId },
 }

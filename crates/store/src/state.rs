@@ -35,7 +35,7 @@ use prost::Message;
 use crate::command::{
     CheckedCommand, FEATURE_LEVEL, ParsedCommand, ParsedTxn, StateUpdate, TxnContent,
 };
-use crate::effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
+use crate::effects::{AppendedEntry, ApplyEffects, RegisteredSession};
 use crate::limits::MAX_DECISION_SKEW_MS;
 use crate::tables::idempotency::{IdempotencyTable, StoredResponse};
 use crate::tables::records::Records;
@@ -86,11 +86,6 @@ impl State {
         }
     }
 
-    /// Counts the writes of keys, aliases and key policies in this instance, as a hint for caches.
-    pub fn key_writes(&self) -> u64 {
-        self.records.key_writes()
-    }
-
     /// See [`View::audit_key_writes`](crate::View::audit_key_writes).
     pub fn audit_key_writes(&self) -> u64 {
         self.records.audit_key_writes()
@@ -132,13 +127,7 @@ impl State {
             }
             // A malformed registration has no effect.
             ParsedCommand::Register(None) => {}
-            ParsedCommand::Checkpoint => {
-                effects.checkpoint = Some(StateCheckpoint {
-                    index: self.applied,
-                    state_digest: self.state_digest(),
-                    head: self.head.hash,
-                });
-            }
+            ParsedCommand::Checkpoint => effects.is_checkpoint = true,
             // Raft cannot undo a membership entry, so the leader has checked the guards beforehand.
             ParsedCommand::MemberChange(update) => {
                 let revision = Revision { log_index: self.applied, position: 0 };
@@ -350,7 +339,7 @@ impl State {
 
     /// Computes the digest over all records, parent links, set digests and last uses. Only the
     /// parts changed since the previous call are hashed again.
-    pub fn state_digest(&mut self) -> [u8; 32] {
+    pub fn state_digest(&self) -> [u8; 32] {
         self.records.digest()
     }
 

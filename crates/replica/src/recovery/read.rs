@@ -69,17 +69,16 @@ pub async fn read_before(
         let (
             RestoredState { state: restored, last_applied, membership, audit_start, audit_gaps },
             current,
-        ) = snapshots.check(file)?;
+        ) = snapshots.check_and_visit(file, |(id, blob)| {
+            if is_kept(id.kind()) {
+                blobs.insert(id, Arc::from(blob));
+            }
+        })?;
         audit_first = audit_start.head.size;
         gaps = open_gaps(&files.audit, config.domain_id, &audit_start, audit_gaps);
         (state, last) = (restored, last_applied);
         voter_sets.clone_from(membership.membership().get_joint_config());
-        for record in snapshots.records_of(macs.snapshot.insert(current))? {
-            let (id, blob) = record?;
-            if is_kept(id.kind()) {
-                blobs.insert(id, Arc::from(blob));
-            }
-        }
+        macs.snapshot = Some(current);
     }
     let snapshot_index = last.map(|last: LogId| last.index);
     let mut term = last.map_or(0, |last| last.leader_id.term);
@@ -153,14 +152,12 @@ pub async fn read_before(
 /// If the file is damaged, or of another domain.
 pub fn read_keys(file: &Path, domain_id: [u8; 16]) -> Result<MemoryStore, RecoveryError> {
     let snapshots = SnapshotStore::detached(&ReplicaConfig::new("", "", domain_id, 0, ""));
-    let (RestoredState { state, .. }, checked) = snapshots.check(file)?;
     let mut blobs = BTreeMap::new();
-    for record in snapshots.records_of(&checked)? {
-        match record? {
-            (id, blob) if id.kind() < Kind::Key => blobs.insert(id, Arc::from(blob)),
-            _ => continue,
-        };
-    }
+    let (RestoredState { state, .. }, _) = snapshots.check_and_visit(file, |(id, blob)| {
+        if id.kind() < Kind::Key {
+            blobs.insert(id, Arc::from(blob));
+        }
+    })?;
     Ok(MemoryStore::restored(state, blobs, Vec::new()))
 }
 

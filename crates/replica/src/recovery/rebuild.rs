@@ -31,7 +31,7 @@ use crate::disk::{DiskMac, FileError, OnFile, create_dir, sync_dir};
 use crate::log::{LogOwner, LogStore};
 use crate::rollback::RollbackDetector;
 use crate::snapshot::SnapshotStore;
-use crate::state_machine::{AppliedState, RestoredState};
+use crate::state_machine::{AppliedState, ApplyError, BlobIndex, RestoredState};
 use crate::types::{Leader, LogId, Membership, PeerNode, RaftId, StoredMembership, Vote};
 
 /// The minimum gap between the old log and the new log. The real gap is random, and up to twice as
@@ -62,7 +62,7 @@ pub async fn rebuild(
     config.index_dir = cache.path().join("index");
     let mac = Arc::new(DiskMac::with_key(disk_key));
     copy_segments(&files.audit, &config.audit_dir(), summary)?;
-    let (snapshots, _) = SnapshotStore::open(&config, mac.clone())?;
+    let (snapshots, _) = SnapshotStore::open(&config, mac.clone(), drop)?;
     let applied = replay(&files, summary, &config, &snapshots).await?;
     if applied.history().missing != summary.missing_audit {
         return Err(RecoveryError::Changed);
@@ -155,10 +155,11 @@ async fn replay(
     let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
     // No proposer runs during a recovery.
     let (events, _) = mpsc::unbounded_channel();
-    let applied = AppliedState::open(config, restored, events, clock, Arc::default())?;
+    let index = BlobIndex::create(&config.index_dir).map_err(ApplyError::from)?;
     if let Some(file) = &authenticated.snapshot {
-        applied.fill(snapshots.records_of(file)?.map(|record| record.map_err(Into::into)))?;
+        index.fill(file.records()?.map(|record| record.map_err(Into::into)))?;
     }
+    let applied = AppliedState::open(config, restored, index, events, clock, Arc::default())?;
     // Verify the older audit files now. A normal start does so in the background.
     applied.audit_log().verify_all()?;
     if let Some(log) = log {

@@ -283,7 +283,7 @@ impl Replica {
     /// The digests at the most recent checkpoints, oldest first. A checkpoint is a log entry at
     /// which every replica notes the digests of its records and of its audit log.
     pub fn checkpoints(&self) -> Vec<StateCheckpoint> {
-        self.core.applied.checkpoints()
+        self.core.applied.checkpoints.list()
     }
 
     /// The counters for the server's metrics.

@@ -31,8 +31,8 @@ use crate::readiness::ReadinessTracker;
 use crate::rollback::{DiskPosition, RollbackDetector};
 use crate::snapshot::{SnapshotError, SnapshotStore};
 use crate::space::{adjust_reserve, keep_reserve};
-use crate::startup_check::run_startup_checks;
-use crate::state_machine::{AppliedState, ApplyError, ProposerEvent, RestoredState};
+use crate::startup_check::{hash_checkpoints, run_startup_checks};
+use crate::state_machine::{AppliedState, ApplyError, BlobIndex, ProposerEvent, RestoredState};
 use crate::tasks::{spawn_job, spawn_loop, stop_for_bug};
 
 impl Replica {
@@ -180,6 +180,7 @@ impl Replica {
         let checks = run_startup_checks(core.clone(), position, last_log_index);
         let aborted = vec![
             spawn_loop(core, "the check of disk and state", checks),
+            spawn_loop(core, "the hashing of the state", hash_checkpoints(core.clone())),
             spawn_loop(core, "the scrub of the audit log", keep_history_verified(core.clone())),
             spawn_loop(core, "the fetch of the audit history", fetch_history(core.clone())),
         ];
@@ -215,17 +216,18 @@ fn open(
     }
     let reserve = Reserve::open(&config.data_dir);
     let log = LogStore::open_with(&log_dir, owner, mac.clone())?;
-    let (snapshots, restored) = SnapshotStore::open(config, mac.clone())?;
+    let index = BlobIndex::create(&config.index_dir).map_err(ApplyError::from)?;
+    let (snapshots, restored) =
+        index.fill_during(|store| SnapshotStore::open(config, mac.clone(), store))??;
     let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
     let purged = log.log_state().on(&log_dir)?.last_purged_log_id;
     if purged.map(|id| id.index) > restored.last_applied.map(|id| id.index) {
         return Err(StartError::Missing { what: "newest snapshot", dir: config.snapshot_dir() });
     }
-    let applied = AppliedState::open(config, restored, events, clock, counters)?;
+    let applied = AppliedState::open(config, restored, index, events, clock, counters)?;
     if !mac.is_pending() {
         applied.audit_log().adopt_boundaries(BoundaryFile::in_dir(&config.data_dir).load(None));
     }
-    applied.fill(snapshots.records()?.map(|record| record.map_err(Into::into)))?;
     Ok((Arc::new(applied), Arc::new(snapshots), log, reserve))
 }
 

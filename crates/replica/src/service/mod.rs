@@ -253,7 +253,7 @@ impl Replication for ReplicationService {
         request: Request<GetCheckpointRequest>,
     ) -> Result<Response<GetCheckpointResponse>, Status> {
         let GetCheckpointRequest { log_index } = self.accept(request)?;
-        let checkpoints = self.core.applied.checkpoints();
+        let checkpoints = self.core.applied.checkpoints.list();
         let checkpoint = checkpoints.into_iter().find(|checkpoint| checkpoint.index.0 == log_index);
         Ok(Response::new(checkpoint.map_or_else(GetCheckpointResponse::default, |checkpoint| {
             GetCheckpointResponse {

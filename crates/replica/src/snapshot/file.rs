@@ -23,6 +23,8 @@ const ITEM_BYTES_MAX: usize = 4 << 20;
 const USUAL_ITEM_BYTES: usize = 64 << 10;
 /// Bytes of a snapshot in one message to a peer.
 const CHUNK_BYTES: u64 = 256 << 10;
+/// One sync of a whole large snapshot would hold up the Raft log, which is on the same disk.
+const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of the digest at the end.
 const DIGEST_BYTES: usize = 32;
 const FRAME_OVERHEAD: usize = 8;
@@ -78,13 +80,14 @@ pub(crate) fn parse_header(chunk: &[u8]) -> Option<SnapshotHeader> {
 pub(crate) struct SnapshotWriter {
     path: PathBuf,
     file: BufWriter<File>,
+    synced_bytes: u64,
     digest: RunningDigest,
 }
 
 impl SnapshotWriter {
     pub(crate) fn create(path: &Path) -> Result<Self, FileError> {
         let file = BufWriter::new(create_file(path).on(path)?);
-        Ok(Self { path: path.to_owned(), file, digest: RunningDigest::new() })
+        Ok(Self { path: path.to_owned(), file, synced_bytes: 0, digest: RunningDigest::new() })
     }
 
     pub(crate) fn write(&mut self, item: &SnapshotItem) -> Result<(), FileError> {
@@ -93,7 +96,12 @@ impl SnapshotWriter {
         head[..4].copy_from_slice(&(payload.len() as u32).to_be_bytes());
         head[4..].copy_from_slice(&crc32c::crc32c(&payload).to_be_bytes());
         self.put(&head)?;
-        self.put(&payload)
+        self.put(&payload)?;
+        if self.digest.bytes - self.synced_bytes >= UNSYNCED_BYTES_MAX {
+            self.file.get_ref().sync_data().on(&self.path)?;
+            self.synced_bytes = self.digest.bytes;
+        }
+        Ok(())
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), FileError> {

@@ -17,7 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::Key;
-use conclave_store::{AuditStart, Restorer};
+use conclave_proto::store::snapshot_item::Item;
+use conclave_store::{AuditStart, RecordId, Restorer};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::error::SnapshotError;
@@ -116,6 +117,17 @@ impl CheckedSnapshot {
         self.path.file_name().is_some_and(|name| name == self.file_name(Some(key)).as_str())
     }
 
+    /// Reads the file again. If it has changed, the last item is an error.
+    pub(crate) fn records(&self) -> Result<Records, SnapshotError> {
+        let reader = SnapshotReader::open(&self.path)?;
+        Ok(Records {
+            path: self.path.clone(),
+            reader,
+            expected: self.fingerprint,
+            has_ended: false,
+        })
+    }
+
     fn open(&self) -> Result<Snapshot, SnapshotError> {
         let file = open_file(&self.path).on(&self.path)?;
         let CheckedSnapshot { meta, fingerprint, .. } = self.clone();
@@ -124,10 +136,11 @@ impl CheckedSnapshot {
 }
 
 impl SnapshotStore {
-    /// Loads and verifies the newest snapshot. Removes unfinished files.
+    /// Loads and verifies the newest snapshot, whose records `visit` gets. Removes unfinished files.
     pub(crate) fn open(
         config: &ReplicaConfig,
         mac: Arc<DiskMac>,
+        visit: impl FnMut(Record),
     ) -> Result<(SnapshotStore, Option<RestoredState>), SnapshotError> {
         let dir = config.snapshot_dir();
         create_dir(&dir).on(&dir)?;
@@ -153,7 +166,7 @@ impl SnapshotStore {
             }
         }
         let Some((_, path)) = newest else { return Ok((store, None)) };
-        let (restored, current) = store.check(&path)?;
+        let (restored, current) = store.check_and_visit(&path, visit)?;
         *store.current() = Some(current);
         store.remove_others()?;
         Ok((store, Some(restored)))
@@ -208,7 +221,7 @@ impl SnapshotStore {
     pub(crate) fn records(
         &self,
     ) -> Result<impl Iterator<Item = Result<Record, SnapshotError>> + use<>, SnapshotError> {
-        let records = self.current().as_ref().map(|current| self.records_of(current));
+        let records = self.current().as_ref().map(CheckedSnapshot::records);
         Ok(records.transpose()?.into_iter().flatten())
     }
 
@@ -217,46 +230,42 @@ impl SnapshotStore {
         &self,
         path: &Path,
     ) -> Result<(RestoredState, CheckedSnapshot), SnapshotError> {
-        let mut records = self.read(path, None)?;
+        self.check_and_visit(path, drop)
+    }
+
+    /// Like [`Self::check`]. The records that `visit` gets are valid only if the check succeeds.
+    pub(crate) fn check_and_visit(
+        &self,
+        path: &Path,
+        mut visit: impl FnMut(Record),
+    ) -> Result<(RestoredState, CheckedSnapshot), SnapshotError> {
+        let refused =
+            |source| SnapshotError::Restore { file: path.to_owned(), source: Box::new(source) };
+        let mut reader = SnapshotReader::open(path)?;
+        let mut restorer = Restorer::with_segment_bytes(self.domain_id, self.segment_bytes);
         let mut audit_start = None;
-        for record in &mut records {
-            if let (AuditStart::RECORD, blob) = record? {
-                audit_start = Some(blob);
+        while let Some(item) = reader.next_item()? {
+            let Some((id, blob)) = restorer.push(item).map_err(refused)? else { continue };
+            if id == AuditStart::RECORD {
+                audit_start = Some(blob.clone());
             }
+            visit((id, blob));
         }
         let audit_start = AuditStart::from_record(&self.domain_id, audit_start.as_deref())
             .map_err(|error| SnapshotError::Blob(Box::new(error)))?;
-        let raft = records.restorer.raft().unwrap_or_default();
+        let raft = restorer.raft().unwrap_or_default();
         let meta = codec::decode_snapshot_meta(raft)
             .map_err(|source| SnapshotError::Meta { file: path.to_owned(), source })?;
-        let state = records.restorer.finish().map_err(|source| SnapshotError::Restore {
-            file: path.to_owned(),
-            source: Box::new(source),
-        })?;
+        let state = restorer.finish().map_err(refused)?;
         if meta.last_log_id.is_none_or(|id| id.index != state.applied().0) {
             return Err(SnapshotError::IndexMismatch { file: path.to_owned() });
         }
-        let fingerprint = records.reader.fingerprint();
+        let fingerprint = reader.fingerprint();
         let audit_gaps = gaps::read(path)?;
         let (path, gaps) = (path.to_owned(), audit_gaps.clone());
         let current = CheckedSnapshot { meta: meta.clone(), path, fingerprint, gaps };
         let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
         Ok((RestoredState { state, last_applied, membership, audit_start, audit_gaps }, current))
-    }
-
-    /// Reads a checked file again. If the file has changed, the last item is an error.
-    pub(crate) fn records_of(&self, checked: &CheckedSnapshot) -> Result<Records, SnapshotError> {
-        self.read(&checked.path, Some(checked.fingerprint))
-    }
-
-    fn read(&self, path: &Path, expected: Option<Fingerprint>) -> Result<Records, SnapshotError> {
-        Ok(Records {
-            path: path.to_owned(),
-            reader: SnapshotReader::open(path)?,
-            expected,
-            has_ended: false,
-            restorer: Restorer::with_segment_bytes(self.domain_id, self.segment_bytes),
-        })
     }
 
     /// Whether the current snapshot was written under `key`. True without a snapshot.
@@ -340,28 +349,27 @@ pub(crate) fn index_of(path: &Path) -> Option<u64> {
     u64::from_str_radix(name.split_once('-').map_or(name, |(index, _)| index), 16).ok()
 }
 
-/// An iterator that reads and verifies the records of a snapshot file.
+/// The records of a checked file. Its fingerprint stands in for a second check.
 pub(crate) struct Records {
     path: PathBuf,
     reader: SnapshotReader,
-    expected: Option<Fingerprint>,
+    expected: Fingerprint,
     has_ended: bool,
-    restorer: Restorer,
 }
 
 impl Records {
     fn next_record(&mut self) -> Result<Option<Record>, SnapshotError> {
+        let changed = || SnapshotError::Changed { file: self.path.clone() };
         while let Some(item) = self.reader.next_item()? {
-            let record = self.restorer.push(item).map_err(|source| SnapshotError::Restore {
-                file: self.path.clone(),
-                source: Box::new(source),
-            })?;
-            if record.is_some() {
-                return Ok(record);
+            if let Some(Item::Record(record)) = item.item {
+                return Ok(Some((
+                    RecordId::parse(&record.id).map_err(|_| changed())?,
+                    record.blob,
+                )));
             }
         }
-        if self.expected.is_some_and(|expected| expected != self.reader.fingerprint()) {
-            return Err(SnapshotError::Changed { file: self.path.clone() });
+        if self.expected != self.reader.fingerprint() {
+            return Err(changed());
         }
         Ok(None)
     }

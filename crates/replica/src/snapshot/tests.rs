@@ -15,7 +15,8 @@ use crate::state_machine::tests::Fixture;
 fn store_with(value: &str) -> (Fixture, SnapshotStore, Vec<u8>) {
     let mut fixture = Fixture::new();
     fixture.write(&[(1, Some(value))]);
-    let (store, _) = SnapshotStore::open(&fixture.config, Arc::new(DiskMac::disabled())).unwrap();
+    let (store, _) =
+        SnapshotStore::open(&fixture.config, Arc::new(DiskMac::disabled()), drop).unwrap();
     store.build(&fixture.applied).unwrap();
     let bytes = fs::read(&store.current().as_ref().unwrap().path).unwrap();
     (fixture, store, bytes)
@@ -48,7 +49,7 @@ fn only_the_received_file_is_installed() {
 fn a_new_disk_key_does_not_lose_a_new_snapshot() {
     let mut fixture = Fixture::new();
     let mac = Arc::new(DiskMac::with_key(Key::generate(&mut SystemEntropy)));
-    let (store, _) = SnapshotStore::open(&fixture.config, mac.clone()).unwrap();
+    let (store, _) = SnapshotStore::open(&fixture.config, mac.clone(), drop).unwrap();
     for round in 0..100 {
         fixture.write(&[(1, Some(&round.to_string()))]);
         thread::scope(|scope| {

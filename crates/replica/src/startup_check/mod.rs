@@ -23,7 +23,7 @@ use crate::rollback::DiskPosition;
 use crate::tasks::run_blocking;
 use crate::types::Types;
 
-pub(crate) use self::state::propose_checkpoint;
+pub(crate) use self::state::{hash_checkpoints, propose_checkpoint};
 
 /// How often the disk positions seen from the other nodes are written to the disk.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);

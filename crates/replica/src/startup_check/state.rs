@@ -23,6 +23,7 @@ use futures::future::join_all;
 use super::voters::{RETRY_INTERVAL, RPC_TIMEOUT, other_voters};
 use crate::core::{Core, stop_replica};
 use crate::readiness::Readiness;
+use crate::tasks::run_blocking;
 use crate::types::{PeerNode, RaftId};
 
 /// Slower voters need time to apply the same checkpoint.
@@ -33,6 +34,15 @@ const POLL_INTERVAL_READY: Duration = Duration::from_secs(1);
 /// How often a node requests a checkpoint until the node is ready.
 const PROPOSE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Hashes the state at each applied checkpoint, also while the node is sealed.
+pub(crate) async fn hash_checkpoints(core: Arc<Core>) {
+    loop {
+        let next = core.applied.checkpoints.take_unhashed().await;
+        let Some(checkpoint) = run_blocking(|| next.hash()).await else { return };
+        core.applied.checkpoints.publish(checkpoint);
+    }
+}
+
 /// Compares each new checkpoint with the other voters. Also requests checkpoints until this replica
 /// is ready.
 pub(super) async fn check_state(core: &Arc<Core>, last_log_index: u64) {
@@ -41,7 +51,7 @@ pub(super) async fn check_state(core: &Arc<Core>, last_log_index: u64) {
     let mut proposed_at = None::<Instant>;
     while !core.is_stopped() {
         core.readiness.wait_until_participating().await;
-        let newest = core.applied.checkpoints().last().copied();
+        let newest = core.applied.checkpoints.list().last().copied();
         let Some(checkpoint) = newest.filter(|checkpoint| checkpoint.index.0 > compared) else {
             let is_ready = core.readiness.is_ready();
             if !is_ready
@@ -136,7 +146,12 @@ async fn compare_checkpoint(core: &Arc<Core>, own: &StateCheckpoint) -> Comparis
         // Voters keep only their newest checkpoints, so a node that catches up may ask in vain. If
         // no voter has answered, move on to the newer checkpoint.
         let is_outdated = matching.len() + differing.len() == 1
-            && core.applied.checkpoints().last().is_some_and(|newest| newest.index > own.index);
+            && core
+                .applied
+                .checkpoints
+                .list()
+                .last()
+                .is_some_and(|newest| newest.index > own.index);
         if !is_incomplete || is_outdated || Instant::now() >= deadline || core.is_stopped() {
             return comparison;
         }

@@ -9,7 +9,7 @@
 //! outcomes to this node's *proposer* (the task that submits this node's txns), and returns the
 //! replies for the leader's callers. Every error is fatal, because the replica would diverge.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +17,12 @@ use std::time::Instant;
 
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::{self as proto, outcome};
-use conclave_store::{AppendedEntry, RegisteredSession, SavedChange, StateCheckpoint};
+use conclave_store::{AppendedEntry, RegisteredSession, SavedChange, UnhashedCheckpoint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use super::changes::ChangeBuffer;
+use super::checkpoints::Checkpoints;
 use super::content::{AppliedContent, Record, RestoredState};
 use super::error::{ApplyError, RecordError};
 use super::index::BlobIndex;
@@ -36,10 +37,6 @@ use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::types::{ApplyReply, CommandError, Entry, LogId, StoredMembership};
 
-/// About one hour of checkpoints. A checkpoint has the state digests at one log entry, which other
-/// voters request for comparison.
-pub(crate) const CHECKPOINTS_KEPT: usize = 64;
-
 /// A read verifies at most this many files by itself, and leaves more to the background scrub.
 const FILES_VERIFIED_BY_READ_MAX: usize = 3;
 
@@ -51,7 +48,7 @@ pub(crate) struct AppliedState {
     history: PublishedStatus,
     recent_entries: Mutex<RecentEntries>,
     applied_index: watch::Sender<u64>,
-    checkpoints: Mutex<VecDeque<StateCheckpoint>>,
+    pub(crate) checkpoints: Checkpoints,
     /// The id of the proposer's client session. The proposer gets only the outcomes of this
     /// session.
     own_session: AtomicU64,
@@ -74,10 +71,11 @@ pub(crate) enum ProposerEvent {
 }
 
 impl AppliedState {
-    /// Starts from a restored state. The index is empty until [`AppliedState::fill`].
+    /// Starts from a restored state, whose blobs are in `index`.
     pub(crate) fn open(
         config: &ReplicaConfig,
         restored: RestoredState,
+        index: BlobIndex,
         events: mpsc::UnboundedSender<ProposerEvent>,
         clock: Arc<ClusterClock>,
         counters: Arc<Counters>,
@@ -87,10 +85,10 @@ impl AppliedState {
         let gaps = open_gaps(&dir, domain, &audit_start, audit_gaps);
         let audit_log = AuditLog::open(&dir, domain, audit_start, gaps, state.head())?;
         let applied_index = watch::Sender::new(state.applied().0);
-        let index = BlobIndex::create(&config.index_dir)?;
         Ok(Self {
             content: PoisoningLock::new(AppliedContent {
                 changes: Mutex::new(ChangeBuffer::after(&state)),
+                written_keys: Mutex::default(),
                 state,
                 last_applied,
                 membership,
@@ -102,7 +100,7 @@ impl AppliedState {
             audit_readers: Readers::default(),
             recent_entries: Mutex::default(),
             applied_index,
-            checkpoints: Mutex::default(),
+            checkpoints: Checkpoints::default(),
             own_session: AtomicU64::new(0),
             events,
             unsnapshotted_bytes: AtomicU64::new(0),
@@ -195,10 +193,6 @@ impl AppliedState {
         self.audit_log.lock()
     }
 
-    pub(crate) fn checkpoints(&self) -> Vec<StateCheckpoint> {
-        self.checkpoints.lock().iter().copied().collect()
-    }
-
     pub(crate) fn set_own_session(&self, session: u64) {
         self.own_session.store(session, Ordering::Relaxed);
     }
@@ -219,7 +213,7 @@ impl AppliedState {
     }
 
     pub(crate) fn state_digest(&self) -> [u8; 32] {
-        self.content.write().expect(UNPOISONED).state.state_digest()
+        self.read(|content| content.state.checkpoint()).hash().state_digest
     }
 
     /// Applies a round of entries in order. Returns one reply for each entry.
@@ -253,12 +247,7 @@ impl AppliedState {
         let own = self.own_session.load(Ordering::Relaxed);
         let own: Vec<_> = outcomes.filter(|outcome| outcome.session == own).cloned().collect();
         self.applied_index.send_replace(round.applied_index);
-        {
-            let mut kept = self.checkpoints.lock();
-            kept.extend(round.checkpoints);
-            let surplus = kept.len().saturating_sub(CHECKPOINTS_KEPT);
-            kept.drain(..surplus);
-        }
+        round.checkpoints.into_iter().for_each(|checkpoint| self.checkpoints.queue(checkpoint));
         // Sending fails only if the proposer has stopped.
         for registered in round.registered {
             let _ = self.events.send(ProposerEvent::Registered(registered));
@@ -307,14 +296,6 @@ impl AppliedState {
         Ok(())
     }
 
-    /// Fills the index with a snapshot's records. Must run before the first read.
-    pub(crate) fn fill(
-        &self,
-        records: impl Iterator<Item = Result<Record, RecordError>>,
-    ) -> Result<(), ApplyError> {
-        self.content.write().expect(UNPOISONED).fill(records)
-    }
-
     /// Replaces the applied state with a received snapshot. The snapshot's chain entries must be on
     /// the disk already.
     pub(crate) fn replace(
@@ -328,10 +309,11 @@ impl AppliedState {
             let mut content = self.content.write().expect(UNPOISONED);
             content.index.clear()?;
             content.changes = Mutex::new(ChangeBuffer::after(&restored.state));
+            content.written_keys.get_mut().note_loss();
             content.state = restored.state;
             content.last_applied = restored.last_applied;
             content.membership = restored.membership;
-            content.fill(records)?;
+            content.index.fill(records)?;
         }
         self.clock.record_timestamp(time_ms);
         self.applied_index.send_replace(applied_index);
@@ -351,7 +333,7 @@ pub(super) const UNPOISONED: &str =
 struct ApplyRound {
     replies: Vec<ApplyReply>,
     chain_entries: Vec<AppendedEntry>,
-    checkpoints: Vec<StateCheckpoint>,
+    checkpoints: Vec<UnhashedCheckpoint>,
     registered: Vec<RegisteredSession>,
     time_ms: Option<u64>,
     applied_index: u64,
@@ -378,6 +360,7 @@ impl ApplyRound {
                 }
                 for (record, blob) in last_writes {
                     content.keep_pre_image(&record)?;
+                    content.written_keys.get_mut().note(record);
                     content.index.set(&record, blob.as_deref(), index)?;
                 }
                 applied
@@ -385,7 +368,7 @@ impl ApplyRound {
                     .into_iter()
                     .for_each(|change| content.changes.get_mut().push(change));
                 self.chain_entries.extend(applied.chain_entries);
-                self.checkpoints.extend(applied.checkpoint);
+                self.checkpoints.extend(applied.is_checkpoint.then(|| content.state.checkpoint()));
                 self.registered.extend(applied.registered);
                 let time_ms = content.state.time().0;
                 self.time_ms = Some(time_ms);

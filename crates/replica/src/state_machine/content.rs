@@ -7,13 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_planted_bugs::Bug;
 use conclave_store::{AuditStart, RecordId, State};
 use parking_lot::Mutex;
 
 use super::changes::ChangeBuffer;
-use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexError};
+use super::written_keys::WrittenKeys;
 use crate::audit_log::Gap;
 use crate::config::ReplicaConfig;
 use crate::types::{LogId, StoredMembership};
@@ -29,6 +28,7 @@ pub(crate) struct AppliedContent {
     pub(super) index: BlobIndex,
     /// Has its own lock, so that a reader of the state can drop the saved changes.
     pub(super) changes: Mutex<ChangeBuffer>,
+    pub(super) written_keys: Mutex<WrittenKeys>,
     /// `Some` while a snapshot is being built.
     pub(super) pre_images: Option<PreImages>,
 }
@@ -60,21 +60,6 @@ impl RestoredState {
 pub(crate) type Record = (RecordId, Vec<u8>);
 
 impl AppliedContent {
-    pub(super) fn fill(
-        &mut self,
-        records: impl Iterator<Item = Result<Record, RecordError>>,
-    ) -> Result<(), ApplyError> {
-        let mut loses_key = Bug::SnapshotLosesRecord.is_active();
-        for record in records {
-            let (id, blob) = record?;
-            if id.kind() == conclave_store::Kind::Key && std::mem::take(&mut loses_key) {
-                continue;
-            }
-            self.index.set(&id, Some(&blob), 0)?;
-        }
-        Ok(())
-    }
-
     /// Saves the current blob of `record` before a change, if a frozen state needs the blob.
     pub(super) fn keep_pre_image(&mut self, record: &RecordId) -> Result<(), IndexError> {
         let Some(images) = &mut self.pre_images else { return Ok(()) };

@@ -8,7 +8,7 @@
 
 use std::sync::atomic::Ordering;
 
-use conclave_store::{AuditStart, ReadError, RecordId, State};
+use conclave_store::{AuditStart, BlobDigest, ReadError, RecordId, StateImage};
 
 use super::apply::{AppliedState, UNPOISONED};
 use super::content::PreImages;
@@ -16,7 +16,7 @@ use crate::types::{LogId, StoredMembership};
 
 /// The applied state at one moment. The caller must not create two frozen states at a time.
 pub(crate) struct FrozenState<'a> {
-    pub(crate) state: State,
+    pub(crate) state: StateImage,
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     applied: &'a AppliedState,
@@ -28,7 +28,7 @@ impl AppliedState {
         content.pre_images = Some(PreImages::new());
         self.unsnapshotted_bytes.store(0, Ordering::Relaxed);
         FrozenState {
-            state: content.state.clone(),
+            state: content.state.image(),
             last_applied: content.last_applied,
             membership: content.membership.clone(),
             applied: self,
@@ -39,19 +39,26 @@ impl AppliedState {
 impl FrozenState<'_> {
     /// The start of the kept audit history at the moment of the freeze.
     pub(crate) fn audit_start(&self) -> Result<AuditStart, ReadError> {
-        let blob = self.state.digest(&AuditStart::RECORD).map(|_| self.blob(&AuditStart::RECORD));
-        AuditStart::from_record(self.state.domain_id(), blob.transpose()?.as_deref())
+        let record = AuditStart::RECORD;
+        let digest = self.state.digest(&record);
+        let blob = digest.map(|_| self.blob(&record)).transpose()?;
+        if blob.as_deref().map(BlobDigest::of) != digest {
+            return Err(ReadError::Damaged { record });
+        }
+        AuditStart::from_record(self.state.domain_id(), blob.as_deref())
     }
 
-    /// The blob of `record` at the moment of the freeze.
+    /// The blob of `record` at the moment of the freeze. The caller compares it with its digest.
     pub(crate) fn blob(&self, record: &RecordId) -> Result<Vec<u8>, ReadError> {
+        let record = *record;
         let content = self.applied.content.read().expect(UNPOISONED);
-        if let Some(blob) = content.pre_images.as_ref().and_then(|images| images.get(record)) {
+        if let Some(blob) = content.pre_images.as_ref().and_then(|images| images.get(&record)) {
             return Ok(blob.to_vec());
         }
-        let missing = ReadError::Missing { record: *record };
-        let digest = self.state.digest(record).ok_or(missing)?;
-        content.index.blob(record, digest).map(|blob| blob.to_vec())
+        match content.index.unchecked_blob(&record) {
+            Ok(blob) => blob.map(|blob| blob.to_vec()).ok_or(ReadError::Missing { record }),
+            Err(source) => Err(ReadError::Storage { record, source: Box::new(source) }),
+        }
     }
 }
 

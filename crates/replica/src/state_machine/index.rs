@@ -41,7 +41,7 @@ const RESERVE_EVERY: u64 = 4 << 20;
 const UNREADABLE_MAX: usize = 8;
 
 /// A map from record id to blob.
-pub(super) struct BlobIndex {
+pub(crate) struct BlobIndex {
     db: sled::Db,
     file: PathBuf,
     /// Bytes written since the last reservation.
@@ -53,7 +53,7 @@ pub(super) struct BlobIndex {
 
 impl BlobIndex {
     /// Creates an empty index. Deletes any earlier content of `dir`.
-    pub(super) fn create(dir: &Path) -> Result<Self, IndexError> {
+    pub(crate) fn create(dir: &Path) -> Result<Self, IndexError> {
         if dir.exists() {
             fs::remove_dir_all(dir).on(dir)?;
         }

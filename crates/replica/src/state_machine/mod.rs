@@ -9,20 +9,25 @@
 
 mod apply;
 mod changes;
+mod checkpoints;
 mod content;
 mod error;
+mod fill;
 mod frozen;
 mod index;
 mod recent;
 #[cfg(test)]
 pub(crate) mod tests;
 mod view;
+mod written_keys;
 
 pub use self::changes::ChangeBuffer;
 pub use self::error::ApplyError;
 pub use self::index::IndexError;
 pub use self::view::AppliedView;
+pub use self::written_keys::WrittenKeys;
 
 pub(crate) use self::apply::{AppliedState, ProposerEvent};
 pub(crate) use self::content::{Record, RestoredState};
 pub(crate) use self::frozen::FrozenState;
+pub(crate) use self::index::BlobIndex;

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use super::apply::{AppliedState, ProposerEvent};
 use super::content::RestoredState;
 use super::error::ApplyError;
+use super::index::BlobIndex;
 use crate::clock::{ClusterClock, SystemClock};
 use crate::config::ReplicaConfig;
 use crate::types::{ApplyReply, Command, Entry, Leader, LogId, Payload};
@@ -33,7 +34,9 @@ impl Fixture {
         let (events, _events) = mpsc::unbounded_channel();
         let clock = Arc::new(ClusterClock::new(Arc::new(SystemClock)));
         let nothing = RestoredState::initial(&config);
-        let applied = AppliedState::open(&config, nothing, events, clock, Arc::default()).unwrap();
+        let index = BlobIndex::create(&config.index_dir).unwrap();
+        let applied =
+            AppliedState::open(&config, nothing, index, events, clock, Arc::default()).unwrap();
         let mut fixture =
             Fixture { config, applied: Arc::new(applied), next: 1, _dir: dir, _events };
         let register = proto::RegisterSession { raft_id: 1, nonce: vec![0; 16] };
@@ -159,6 +162,25 @@ fn a_command_has_the_same_effect_on_the_leader_on_a_follower_and_from_the_disk()
         (reply, fixture.applied.state_digest(), fixture.applied.chain_entries(0, 2).unwrap())
     });
     assert!(effects.iter().all(|effect| *effect == effects[0]));
+}
+
+#[tokio::test]
+async fn a_checkpoint_is_hashed_after_later_writes_unless_a_much_newer_one_waits() {
+    let mut fixture = Fixture::new();
+    let checkpoint = || Op::Checkpoint(proto::Checkpoint { raft_id: 1 });
+    let mut expected = Vec::new();
+    for blob in ["a", "b", "c"] {
+        fixture.write(&[(1, Some(blob))]);
+        expected.push((fixture.next, fixture.applied.state_digest()));
+        fixture.apply(checkpoint());
+    }
+    for expected in &expected[..2] {
+        let hashed = fixture.applied.checkpoints.take_unhashed().await.hash();
+        assert_eq!((hashed.index.0, hashed.state_digest), *expected);
+    }
+    let later = proto::Command { time_ms: 60_000, ..message(checkpoint()) };
+    fixture.apply_command(Command::encode(later).unwrap());
+    assert_eq!(fixture.applied.checkpoints.take_unhashed().await.time().0, 60_000);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use parking_lot::MutexGuard;
 
 use super::changes::ChangeBuffer;
 use super::content::AppliedContent;
+use super::written_keys::WrittenKeys;
 
 /// A consistent view of this node's applied state.
 ///
@@ -28,6 +29,11 @@ impl AppliedView<'_> {
     /// The newest changes, up to the end of this view.
     pub fn changes(&self) -> MutexGuard<'_, ChangeBuffer> {
         self.content.changes.lock()
+    }
+
+    /// What has changed since the last call. There can be only one caller.
+    pub fn take_written_keys(&self) -> WrittenKeys {
+        self.content.written_keys.lock().take()
     }
 
     /// Repeats some reads that have failed, and returns the errors that remain.

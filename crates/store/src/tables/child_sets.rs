@@ -14,24 +14,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::sha256;
 
-use crate::tables::merkle::{IdRange, MerkleTree};
-use crate::{ChildSet, GuardDigest, Kind, RecordId};
+use crate::tables::merkle::{Leaf, MerkleMap};
+use crate::{ChildSet, GuardDigest, RecordId};
 
 const LINK_TAG: &[u8] = b"conclave/store/chain/v1";
 /// The set digest before the first child is added.
 const INITIAL_DIGEST: GuardDigest = GuardDigest([0; GuardDigest::LEN]);
 
 /// All child sets, indexed both by child and by parent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ChildSets {
-    parents: BTreeMap<RecordId, RecordId>,
+    parents: MerkleMap<Parent>,
     /// Pairs of parent and child.
     children: BTreeSet<(RecordId, RecordId)>,
-    summaries: BTreeMap<ChildSet, SetSummary>,
-    /// The roots of both trees are part of the state digest, by which replicas detect divergence.
-    parents_tree: MerkleTree,
-    summaries_tree: MerkleTree,
+    summaries: MerkleMap<SetSummary>,
 }
+
+#[derive(Clone, Copy, Debug)]
+struct Parent(RecordId);
 
 /// The size and digest of a non-empty child set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,31 +40,22 @@ pub(crate) struct SetSummary {
     pub(crate) digest: GuardDigest,
 }
 
-impl Default for ChildSets {
-    fn default() -> Self {
-        ChildSets {
-            parents: BTreeMap::new(),
+impl ChildSets {
+    /// A quick copy, without the index by parent.
+    pub(crate) fn image(&self) -> Self {
+        Self {
+            parents: self.parents.clone(),
             children: BTreeSet::new(),
-            summaries: BTreeMap::new(),
-            parents_tree: MerkleTree::new(
-                "conclave/store/parents-bucket/v1",
-                "conclave/store/parents/v1",
-            ),
-            summaries_tree: MerkleTree::new(
-                "conclave/store/chains-bucket/v1",
-                "conclave/store/chains/v1",
-            ),
+            summaries: self.summaries.clone(),
         }
     }
-}
 
-impl ChildSets {
     pub(crate) fn parent(&self, child: &RecordId) -> Option<RecordId> {
-        self.parents.get(child).copied()
+        self.parents.get(child).map(|parent| parent.0)
     }
 
     pub(crate) fn summary(&self, set: &ChildSet) -> Option<SetSummary> {
-        self.summaries.get(set).copied()
+        self.summaries.get(set)
     }
 
     /// All non-empty sets, ordered by parent and kind.
@@ -91,80 +82,60 @@ impl ChildSets {
 
     /// Moves `child` under `parent`.
     pub(crate) fn put(&mut self, child: RecordId, parent: RecordId) {
-        if self.parents.get(&child) == Some(&parent) {
-            return;
+        match self.parent(&child) {
+            Some(old) if old == parent => return,
+            Some(_) => self.remove(&child),
+            None => {}
         }
-        self.remove(&child);
-        self.parents.insert(child, parent);
+        self.parents.insert(child, Parent(parent));
         self.children.insert((parent, child));
-        self.parents_tree.mark_dirty(&child);
         let set = ChildSet::new(parent, child.kind());
-        let summary =
-            self.summaries.entry(set).or_insert(SetSummary { count: 0, digest: INITIAL_DIGEST });
-        summary.count += 1;
-        summary.digest = extend_digest(summary.digest, SetChange::Added, &child);
-        self.summaries_tree.mark_dirty(&parent);
+        let old = self.summary(&set).unwrap_or(SetSummary { count: 0, digest: INITIAL_DIGEST });
+        let digest = extend_digest(old.digest, SetChange::Added, &child);
+        self.summaries.insert(set, SetSummary { count: old.count + 1, digest });
     }
 
     /// Detaches `child` from its parent, if any.
     pub(crate) fn remove(&mut self, child: &RecordId) {
-        let Some(parent) = self.parents.remove(child) else { return };
+        let Some(Parent(parent)) = self.parents.remove(child) else { return };
         self.children.remove(&(parent, *child));
-        self.parents_tree.mark_dirty(child);
         let set = ChildSet::new(parent, child.kind());
-        if let Some(summary) = self.summaries.get_mut(&set) {
-            summary.count -= 1;
-            summary.digest = extend_digest(summary.digest, SetChange::Removed, child);
-            if summary.count == 0 {
-                self.summaries.remove(&set);
-            }
+        if let Some(old) = self.summaries.remove(&set)
+            && old.count > 1
+        {
+            let digest = extend_digest(old.digest, SetChange::Removed, child);
+            self.summaries.insert(set, SetSummary { count: old.count - 1, digest });
         }
-        self.summaries_tree.mark_dirty(&parent);
     }
 
     /// Sets the digest of a set from a snapshot. Returns false if the set is empty.
     pub(crate) fn restore_digest(&mut self, set: &ChildSet, digest: GuardDigest) -> bool {
-        let Some(summary) = self.summaries.get_mut(set) else { return false };
-        summary.digest = digest;
-        self.summaries_tree.mark_dirty(&set.parent);
+        let Some(summary) = self.summary(set) else { return false };
+        self.summaries.insert(*set, SetSummary { digest, ..summary });
         true
     }
 
-    /// Computes the Merkle roots of the parent links and of the set summaries, and updates the
-    /// caches.
-    pub(crate) fn roots(&mut self) -> [[u8; 32]; 2] {
-        let (parents, summaries) = (&self.parents, &self.summaries);
-        [
-            self.parents_tree.root(|ids| parent_leaves(parents, ids)),
-            self.summaries_tree.root(|ids| summary_leaves(summaries, ids)),
-        ]
-    }
-
-    /// Computes both roots without updating the caches.
-    pub(crate) fn peek_roots(&self) -> [[u8; 32]; 2] {
-        [
-            self.parents_tree.peek_root(|ids| parent_leaves(&self.parents, ids)),
-            self.summaries_tree.peek_root(|ids| summary_leaves(&self.summaries, ids)),
-        ]
+    /// Computes the Merkle roots of the parent links and of the set summaries.
+    pub(crate) fn roots(&self) -> [[u8; 32]; 2] {
+        [self.parents.root(), self.summaries.root()]
     }
 
     pub(crate) fn children(&self) -> impl Iterator<Item = &RecordId> {
-        self.parents.keys()
+        self.parents.iter().map(|(child, _)| child)
     }
 
     pub(crate) fn validate(&self) {
         let children: BTreeSet<_> =
-            self.parents.iter().map(|(id, parent)| (*parent, *id)).collect();
+            self.parents.iter().map(|(id, parent)| (parent.0, *id)).collect();
         assert_eq!(children, self.children);
         let mut counts = BTreeMap::new();
-        for (child, parent) in &self.parents {
-            *counts.entry(ChildSet::new(*parent, child.kind())).or_insert(0) += 1;
+        for (parent, child) in children {
+            *counts.entry(ChildSet::new(parent, child.kind())).or_insert(0) += 1;
         }
         let counted = self.summaries.iter().map(|(set, summary)| (*set, summary.count));
         assert_eq!(counts, counted.collect());
-        self.parents_tree.validate(self.parents.keys(), |ids| parent_leaves(&self.parents, ids));
-        let parents = self.summaries.keys().map(|set| &set.parent);
-        self.summaries_tree.validate(parents, |ids| summary_leaves(&self.summaries, ids));
+        self.parents.validate();
+        self.summaries.validate();
     }
 }
 
@@ -178,31 +149,40 @@ fn extend_digest(before: GuardDigest, change: SetChange, child: &RecordId) -> Gu
     crate::BlobDigest(hash).guard()
 }
 
-fn parent_leaves(parents: &BTreeMap<RecordId, RecordId>, ids: IdRange) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for (child, parent) in parents.range(ids) {
-        bytes.extend_from_slice(&child.to_bytes());
-        bytes.extend_from_slice(&parent.to_bytes());
+impl Leaf for Parent {
+    type Key = RecordId;
+    const BUCKET_TAG: &str = "conclave/store/parents-bucket/v1";
+    const ROOT_TAG: &str = "conclave/store/parents/v1";
+
+    fn record(key: &RecordId) -> &RecordId {
+        key
     }
-    bytes
+
+    fn encode(&self, _: &RecordId, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&self.0.to_bytes());
+    }
 }
 
-fn summary_leaves(summaries: &BTreeMap<ChildSet, SetSummary>, parents: IdRange) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let first = ChildSet::new(*parents.start(), Kind::ALL[0]);
-    let in_bucket = |set: &ChildSet| set.parent <= *parents.end();
-    for (set, summary) in summaries.range(first..).take_while(|(set, _)| in_bucket(set)) {
-        bytes.extend_from_slice(&set.parent.to_bytes());
-        bytes.push(set.kind.byte());
-        bytes.extend_from_slice(&summary.count.to_be_bytes());
-        bytes.extend_from_slice(&summary.digest.0);
+impl Leaf for SetSummary {
+    type Key = ChildSet;
+    const BUCKET_TAG: &str = "conclave/store/chains-bucket/v1";
+    const ROOT_TAG: &str = "conclave/store/chains/v1";
+
+    fn record(key: &ChildSet) -> &RecordId {
+        &key.parent
     }
-    bytes
+
+    fn encode(&self, set: &ChildSet, bytes: &mut Vec<u8>) {
+        bytes.push(set.kind.byte());
+        bytes.extend_from_slice(&self.count.to_be_bytes());
+        bytes.extend_from_slice(&self.digest.0);
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Kind;
 
     const PARENT: RecordId = RecordId::new(Kind::Key, [7; 16]);
     const GRANTS: ChildSet = ChildSet::new(PARENT, Kind::Grant);

@@ -5,4 +5,3 @@ pub(crate) mod idempotency;
 mod merkle;
 pub(crate) mod records;
 pub(crate) mod sessions;
-pub(crate) mod uses;

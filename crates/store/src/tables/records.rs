@@ -4,50 +4,44 @@
 //! For each *record* (a replicated object, such as a KMS key), the table holds the digest of the
 //! *blob* (the content, which the replica stores), the parent, and the last use. The records of a
 //! kind under a parent form a *child set*.
-
-use std::collections::BTreeMap;
+//!
+//! Last uses are written often and read rarely. Therefore the *guard* (precondition of a
+//! transaction) on a record does not cover the last use, so concurrent uses of a key do not
+//! conflict. A decision that depends on a last use adds a separate guard.
 
 use conclave_crypto::sha256;
 
 use crate::tables::child_sets::ChildSets;
-use crate::tables::merkle::{IdRange, MerkleTree};
-use crate::tables::uses::LastUses;
+use crate::tables::merkle::{Leaf, MerkleMap};
 use crate::view::LastUse;
 use crate::{BlobDigest, Kind, RecordId, Saving};
 
 const STATE_TAG: &[u8] = b"conclave/store/state/v2";
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Records {
-    digests: BTreeMap<RecordId, BlobDigest>,
+    digests: MerkleMap<BlobDigest>,
     child_sets: ChildSets,
-    uses: LastUses,
-    tree: MerkleTree,
+    uses: MerkleMap<LastUse>,
     /// See [`State::checksum`](crate::State::checksum).
     checksum: u64,
-    /// Not replicated; see [`State::key_writes`](crate::State::key_writes).
-    key_writes: u64,
-    /// Not replicated either.
+    /// Not replicated.
     audit_key_writes: u64,
 }
 
-impl Default for Records {
-    fn default() -> Self {
-        Records {
-            digests: BTreeMap::new(),
-            child_sets: ChildSets::default(),
-            uses: LastUses::default(),
-            tree: MerkleTree::new("conclave/store/bucket/v1", "conclave/store/state/v1"),
-            checksum: 0,
-            key_writes: 0,
-            audit_key_writes: 0,
+impl Records {
+    /// A quick copy, in which no children can be listed.
+    pub(crate) fn image(&self) -> Self {
+        Self {
+            digests: self.digests.clone(),
+            child_sets: self.child_sets.image(),
+            uses: self.uses.clone(),
+            ..*self
         }
     }
-}
 
-impl Records {
     pub(crate) fn get(&self, id: &RecordId) -> Option<BlobDigest> {
-        self.digests.get(id).copied()
+        self.digests.get(id)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -60,8 +54,8 @@ impl Records {
 
     /// Lists up to `limit` records of `kind` with ids greater than `after`.
     pub(crate) fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        let Some(range) = kind.ids_after(after) else { return Vec::new() };
-        self.digests.range(range).take(limit).map(|(id, _)| *id).collect()
+        let Some((start, _)) = kind.ids_after(after) else { return Vec::new() };
+        self.digests.keys_from(start).take_while(|id| id.kind() == kind).take(limit).collect()
     }
 
     pub(crate) fn child_sets(&self) -> &ChildSets {
@@ -83,7 +77,6 @@ impl Records {
         if let Some(old) = self.digests.insert(id, digest) {
             self.toggle_checksum(&id, &old);
         }
-        self.tree.mark_dirty(&id);
         if let Some(parent) = parent {
             self.child_sets.put(id, parent);
         }
@@ -95,7 +88,6 @@ impl Records {
         if let Some(old) = self.digests.remove(id) {
             self.toggle_checksum(id, &old);
         }
-        self.tree.mark_dirty(id);
         self.child_sets.remove(id);
         self.uses.remove(id);
     }
@@ -114,32 +106,24 @@ impl Records {
         }
     }
 
-    pub(crate) fn key_writes(&self) -> u64 {
-        self.key_writes
-    }
-
     pub(crate) fn audit_key_writes(&self) -> u64 {
         self.audit_key_writes
     }
 
     fn count_write(&mut self, id: &RecordId) {
         self.audit_key_writes += u64::from(id.kind() == Kind::AuditKey);
-        self.key_writes +=
-            u64::from(matches!(id.kind(), Kind::Key | Kind::Alias | Kind::KeyPolicy));
     }
 
     /// Sets the last use of a record. Ignored if the record does not exist.
     pub(crate) fn record_use(&mut self, id: RecordId, last: LastUse) {
-        // A record with a previous use must exist, so repeated uses need only a single lookup.
-        if !self.uses.replace(&id, last) && self.digests.contains_key(&id) {
-            self.uses.set(id, last);
+        if self.get(&id).is_some() {
+            self.uses.insert(id, last);
         }
     }
 
-    /// Computes the state digest and updates the hash caches.
-    pub(crate) fn digest(&mut self) -> [u8; 32] {
-        let digests = &self.digests;
-        let records = self.tree.root(|ids| leaves(digests, ids));
+    /// Computes the state digest.
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        let records = self.digests.root();
         if self.has_only_records() {
             return records;
         }
@@ -147,56 +131,55 @@ impl Records {
         sha256(&[STATE_TAG, &records, &parents, &summaries, &self.uses.root()])
     }
 
-    /// Computes the state digest without updating the caches.
-    pub(crate) fn peek_digest(&self) -> [u8; 32] {
-        let records = self.tree.peek_root(|ids| leaves(&self.digests, ids));
-        if self.has_only_records() {
-            return records;
-        }
-        let [parents, summaries] = self.child_sets.peek_roots();
-        sha256(&[STATE_TAG, &records, &parents, &summaries, &self.uses.peek_root()])
-    }
-
     /// Whether there are no child sets and no last uses. The state digest is then the root of the
     /// records alone, as in version 1 of the digest. The tags separate the two versions.
     fn has_only_records(&self) -> bool {
-        self.child_sets.len() == 0 && self.uses.is_empty()
+        self.child_sets.len() == 0 && self.uses.len() == 0
     }
 
     pub(crate) fn validate(&self) {
-        self.tree.validate(self.digests.keys(), |ids| leaves(&self.digests, ids));
+        self.digests.validate();
         self.child_sets.validate();
         self.uses.validate();
-        let known = |id: &RecordId| self.digests.contains_key(id);
+        let known = |id: &RecordId| self.get(id).is_some();
         assert!(self.child_sets.children().all(known), "an absent record has a parent");
-        assert!(self.uses.records().all(known), "an absent record has a last use");
+        assert!(self.uses.iter().all(|(id, _)| known(id)), "an absent record has a last use");
     }
 }
 
-fn leaves(digests: &BTreeMap<RecordId, BlobDigest>, ids: IdRange) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for (id, digest) in digests.range(ids) {
-        bytes.extend_from_slice(&id.to_bytes());
-        bytes.extend_from_slice(&digest.0);
+impl Leaf for BlobDigest {
+    type Key = RecordId;
+    const BUCKET_TAG: &str = "conclave/store/bucket/v1";
+    const ROOT_TAG: &str = "conclave/store/state/v1";
+
+    fn record(key: &RecordId) -> &RecordId {
+        key
     }
-    bytes
+
+    fn encode(&self, _: &RecordId, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&self.0);
+    }
+}
+
+impl Leaf for LastUse {
+    type Key = RecordId;
+    const BUCKET_TAG: &str = "conclave/store/uses-bucket/v1";
+    const ROOT_TAG: &str = "conclave/store/uses/v1";
+
+    fn record(key: &RecordId) -> &RecordId {
+        key
+    }
+
+    fn encode(&self, _: &RecordId, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&self.time.0.to_be_bytes());
+        bytes.extend_from_slice(&self.operation.to_be_bytes());
+        bytes.extend_from_slice(&self.audit_index.to_be_bytes());
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_use_of_a_key_is_no_write() {
-        let mut records = Records::default();
-        let key = RecordId::numbered(Kind::Key, 1);
-        records.put(key, BlobDigest([0; 32]), None);
-        records.put(RecordId::numbered(Kind::Principal, 1), BlobDigest([0; 32]), None);
-        records.record_use(key, LastUse { time: crate::TimeMs(1), operation: 1, audit_index: 1 });
-        assert_eq!(records.key_writes(), 1);
-        records.delete(&key);
-        assert_eq!(records.key_writes(), 2);
-    }
 
     #[test]
     fn listing_stays_within_its_kind_and_limit() {

@@ -215,14 +215,17 @@ fn a_membership_change_writes_and_is_audited() {
 #[test]
 fn a_checkpoint_reports_digest_and_head() {
     let mut store = store();
-    let before = store.apply(&checkpoint()).unwrap().checkpoint.unwrap();
-    assert_eq!((before.index.0, before.head), (3, store.state().head().hash));
-    assert_eq!(before.state_digest, store.state_mut().state_digest());
-    store.apply(&batch(&[txn(1).puts(key(2), "two")])).unwrap();
-    let changed = store.apply(&checkpoint()).unwrap().checkpoint.unwrap();
+    assert!(store.apply(&checkpoint()).unwrap().is_checkpoint);
+    let before = store.state().checkpoint();
+    let head = store.state().head().hash;
+    assert!(!store.apply(&batch(&[txn(1).puts(key(2), "two")])).unwrap().is_checkpoint);
+    let changed = store.state().checkpoint().hash();
+    assert_eq!(changed.state_digest, store.state().state_digest());
+    let before = before.hash();
+    assert_eq!((before.index.0, before.head), (3, head));
     assert!(changed.state_digest != before.state_digest && changed.head != before.head);
     store.apply(&batch(&[txn(2).deletes(key(2))])).unwrap();
-    let back = store.apply(&checkpoint()).unwrap().checkpoint.unwrap();
+    let back = store.state().checkpoint().hash();
     assert!(back.state_digest == before.state_digest && back.head != changed.head);
 }
 

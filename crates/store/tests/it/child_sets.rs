@@ -252,7 +252,7 @@ fn the_state_digest_covers_child_sets_and_uses() {
         }
         let peeked = items(&store)[0].clone();
         let Some(proto::snapshot_item::Item::Header(header)) = peeked.item else { panic!() };
-        let digest = store.state_mut().state_digest();
+        let digest = store.state().state_digest();
         assert_eq!(header.state_digest, digest);
         digest
     };

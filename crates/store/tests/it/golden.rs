@@ -71,9 +71,9 @@ fn commands_keep_their_bytes() {
 #[test]
 fn the_state_digest_keeps_its_definition() {
     let mut store = MemoryStore::new(DOMAIN);
-    let empty = store.state_mut().state_digest().to_vec();
+    let empty = store.state().state_digest().to_vec();
     commands().iter().for_each(|command| drop(store.apply(command).unwrap()));
-    let digest = store.state_mut().state_digest().to_vec();
+    let digest = store.state().state_digest().to_vec();
     let head = store.state().head().hash.to_vec();
     check_golden(&[empty, digest, head], include_str!("../golden/digests.hex"));
 }

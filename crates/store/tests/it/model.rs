@@ -163,7 +163,7 @@ proptest! {
                 prop_assert_eq!(replay.apply(store.applied().0, &command).unwrap(), applied);
             }
         }
-        prop_assert_eq!(store.state_mut().state_digest(), model.digest());
+        prop_assert_eq!(store.state().state_digest(), model.digest());
         let audited = store.chain_entries().iter().map(|chain_entry| (chain_entry.session, chain_entry.sequence));
         prop_assert_eq!(&audited.collect::<Vec<_>>(), &model.audited);
         let times: BTreeMap<_, _> = items(&store).into_iter().filter_map(|item| match item.item {
@@ -201,14 +201,14 @@ proptest! {
     fn resending_changes_nothing(txns in vec(arb_txn(), 1..20)) {
         let mut store = MemoryStore::new(DOMAIN);
         let first = store.apply(&batch(&txns)).unwrap();
-        let (head, digest) = (store.state().head().clone(), store.state_mut().state_digest());
+        let (head, digest) = (store.state().head().clone(), store.state().state_digest());
         let again = store.apply(&batch(&txns)).unwrap();
         for (first, again) in first.outcomes.iter().zip(&again.outcomes) {
             prop_assert_eq!(first, again);
         }
         prop_assert!(again.chain_entries.is_empty() && again.writes.is_empty());
         prop_assert_eq!(store.state().head(), &head);
-        prop_assert_eq!(store.state_mut().state_digest(), digest);
+        prop_assert_eq!(store.state().state_digest(), digest);
     }
 
     /// An idempotency key commits at most once, across all sessions.

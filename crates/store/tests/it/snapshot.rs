@@ -161,13 +161,13 @@ fn with_child_sets() -> MemoryStore {
 #[test]
 fn child_sets_and_uses_are_restored() {
     let store = with_child_sets();
-    let mut state = restore(items(&store)).unwrap();
+    let state = restore(items(&store)).unwrap();
     state.validate();
     assert_eq!(items_of(&state, &store), items(&store));
     assert_eq!(state.set_digest(&grants_of(key(1))), store.set_digest(&grants_of(key(1))));
     assert_eq!(state.children(&grants_of(key(1)), None, 9), [grant(3)]);
     assert!(state.last_use(&key(1)).is_some());
-    assert_eq!(state.state_digest(), store.clone().state_mut().state_digest());
+    assert_eq!(state.state_digest(), store.state().state_digest());
 }
 
 /// A snapshot with an altered parent, set digest or last use is refused.

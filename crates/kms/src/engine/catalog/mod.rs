@@ -116,7 +116,7 @@ impl Catalog {
         });
     }
 
-    fn remove(&mut self, key: &RecordId) {
+    pub(crate) fn remove(&mut self, key: &RecordId) {
         if let Some(outline) = self.entries.remove(key).and_then(|entry| entry.outline) {
             self.bytes -= outline.bytes();
         }

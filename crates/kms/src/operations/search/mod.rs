@@ -5,5 +5,5 @@ mod refresh;
 mod search_keys;
 mod sorting;
 
-pub use refresh::refresh_catalog;
+pub use refresh::{refresh_catalog, refresh_written_keys};
 pub(crate) use search_keys::SearchKeys;

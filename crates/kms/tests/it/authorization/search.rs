@@ -1,6 +1,6 @@
 //! SearchKeys: its order and filters, what it hides, and the work that it takes.
 
-use conclave_kms::{Decision, decide, refresh_catalog};
+use conclave_kms::{Decision, decide, refresh_catalog, refresh_written_keys};
 use conclave_store::{Kind, Outcome};
 
 use super::*;
@@ -300,4 +300,20 @@ fn a_search_under_way_does_not_outlive_a_right() {
     let reply = service.call_as(&caller, &request).reply.unwrap();
     let page = v1::SearchKeysResponse::try_from(reply).unwrap();
     assert_eq!((page.keys.len(), page.total, page.unsearched), (0, 0, 200));
+}
+
+#[test]
+fn a_refresh_of_written_records_reads_only_their_keys() {
+    let mut service = Service::new();
+    service.create_many(3);
+    let store = service.store.clone();
+    let caller = service.caller("node/node-1");
+    let keys = store.state().list(Kind::Key, None, 3);
+    let aliases = conclave_store::ChildSet::new(keys[1], Kind::Alias);
+    let destroyed = conclave_store::RecordId::numbered(Kind::Key, 1);
+    let mut written = [keys[0], store.state().children(&aliases, None, 1)[0], destroyed].into();
+    let spy = Spy::new(&store);
+    refresh_written_keys(&service.ctx(&spy, &caller), &mut written);
+    assert_eq!((spy.count_blobs(&[Kind::Key, Kind::Alias]), written.len()), (4, 0));
+    assert_eq!(service.refresh(1), 2);
 }

@@ -79,12 +79,12 @@ async fn three_nodes_commit_from_every_node_at_once() {
         let node = cluster.node(id);
         let read = node.read_index(soon()).await.unwrap();
         node.wait_applied(read, soon()).await.unwrap();
-        let last = node.checkpoints().into_iter().map(|note| note.index).max();
-        assert!(last.is_some());
     }
-    // All nodes have the same digests at the same checkpoints.
-    let notes: Vec<_> = (1..=3).map(|id| cluster.node(id).checkpoints()).collect();
-    assert!(notes.windows(2).all(|two| two[0] == two[1]), "{notes:?}");
+    common::eventually("all nodes have the same digests at the same checkpoints", async || {
+        let notes: Vec<_> = (1..=3).map(|id| cluster.node(id).checkpoints()).collect();
+        notes.windows(2).all(|two| !two[0].is_empty() && two[0] == two[1]).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

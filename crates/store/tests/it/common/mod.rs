@@ -188,8 +188,8 @@ pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
     if let Some(registered) = applied.registered {
         lines.push(format!("session {} of Raft id {}", registered.session, registered.raft_id));
     }
-    if let Some(note) = applied.checkpoint {
-        lines.push(format!("checkpoint at {}", note.index));
+    if applied.is_checkpoint {
+        lines.push("checkpoint".into());
     }
     lines.join("\n")
 }
@@ -219,7 +219,7 @@ pub fn items_of(state: &State, blobs: &dyn View) -> Vec<proto::SnapshotItem> {
         Ok(Some(blob)) => Ok(blob.to_vec()),
         _ => Err("no blob"),
     };
-    state.snapshot_items(b"raft".to_vec(), blob).collect::<Result<Vec<_>, _>>().unwrap()
+    state.image().snapshot_items(b"raft".to_vec(), blob).collect::<Result<Vec<_>, _>>().unwrap()
 }
 
 pub fn encode(items: &[proto::SnapshotItem]) -> Vec<Vec<u8>> {

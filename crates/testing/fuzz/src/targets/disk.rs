@@ -171,7 +171,7 @@ fn snapshot_file(input: &[u8]) -> bool {
     for item in items.expect("a restored state has a snapshot") {
         again.push(item).expect("a fresh snapshot is valid");
     }
-    let mut again = again.finish().expect("a fresh snapshot is valid");
+    let again = again.finish().expect("a fresh snapshot is valid");
     assert_eq!(again.state_digest(), state.state_digest());
     assert_can_apply(&mut state);
     true
