@@ -57,6 +57,9 @@ fn a_join_and_a_restore_need_no_archive_which_then_lists_the_losses_and_keeps_bo
     site.set_outage(false);
     let informed = json(&mut site.command(&plan, SHARES)).unwrap()["undone"].take();
     assert!(informed["changes"].to_string().contains(&undone), "{informed}");
+    let recovery = site.call("audit list --action RecoverDomain")["entries"][0]["index"].take();
+    site.wait_until_archived(recovery.as_u64().unwrap() + 1);
+    assert_eq!(site.read("audit verify --offline")["other_histories"][0]["signed"], true);
     site.wait_until_trimmed(site.fill_segment());
     for verified in [site.assert_whole(), site.read("audit verify --offline")] {
         let [other] = verified["other_histories"].as_array().unwrap().as_slice() else {

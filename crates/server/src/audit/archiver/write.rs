@@ -96,9 +96,7 @@ impl FileSchedule {
             return Ok(None);
         }
         // The first file has a single entry, so that a wrong location shows at once.
-        if cursor.links.is_empty() {
-            return Ok(Some(first + 1));
-        }
+        let Some(newest) = cursor.links.last() else { return Ok(Some(first + 1)) };
         let mut starts = hosted.replica.audit_segment_sizes().into_iter().map(|(start, _)| start);
         if let Some(next_segment) = starts.find(|start| *start > first) {
             return Ok(Some(next_segment));
@@ -111,7 +109,10 @@ impl FileSchedule {
                 .map_or(now_ms, |it| it.time_ms),
         };
         self.first = Some((first, first_ms));
-        Ok((has_new_key || now_ms / HOUR_MS > first_ms / HOUR_MS).then_some(size))
+        // Until a recovered domain has written a file, offline readers follow the lost history.
+        let recovery_ms = hosted.recovery_ms()?;
+        let is_new_history = newest.last_ms < recovery_ms && recovery_ms <= now_ms;
+        Ok((has_new_key || is_new_history || now_ms / HOUR_MS > first_ms / HOUR_MS).then_some(size))
     }
 }
 
