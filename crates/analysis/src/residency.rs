@@ -270,6 +270,9 @@ fn allowed_regions(report: &DomainReport) -> Vec<String> {
     let lists = lists
         .map(|it| format!("{} from {} until {}", join(&it.regions), time(it.since), end(it.until)));
     match report.allowed_regions.is_empty() {
+        true if !report.gaps.is_empty() => {
+            vec!["unknown: no entry that was read limits the regions".to_owned()]
+        }
         true => vec!["no entry limits the regions; see `conclave domain set`".to_owned()],
         false => lists.collect(),
     }

@@ -50,14 +50,21 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
         return Err(CliError::Usage(format!("{} exists; name a new file", args.out.display())));
     }
     let key = app.audit_key()?;
+    let mut advice = "give an export that contains it";
     let mut fetched = None;
     if args.input.is_empty() {
         let source = app.audit_source(&app.client_without_request_id()?).await?;
+        advice = match source.archive {
+            Some(_) => {
+                "the archive lacks it too, unless a recovery has left it in another history, which `conclave audit verify` names"
+            }
+            None => "for an archived entry, give --audit-archive, or the export with --in",
+        };
         fetched = app.wait("reading the log", fetch(&source, args.index, &request_id)).await?;
     }
     let bytes = match fetched {
         Some(receipt) => receipt.encode(),
-        None => build_from_export(app, args, request_id).await?.encode(),
+        None => build_from_export(app, args, request_id, advice).await?.encode(),
     };
     Receipt::verify(&bytes, &key).map_err(|error| CliError::Unproven(error.to_string()))?;
     write_output(Some(&args.out), &bytes, SECRET)?;
@@ -97,6 +104,7 @@ async fn build_from_export(
     app: &App,
     args: &ReceiptArgs,
     request_id: String,
+    advice: &str,
 ) -> Result<Receipt, CliError> {
     let wanted = match (args.index, request_id.as_str()) {
         (Some(index), "") => format!("index {index}"),
@@ -115,10 +123,6 @@ async fn build_from_export(
     let report = history.verifier.finish()?;
     refuse_several(&builder.matches)?;
     builder.complete.ok_or_else(|| {
-        let advice = match args.input.is_empty() {
-            true => "for an archived entry, give --audit-archive, or the export with --in",
-            false => "give an export that contains it",
-        };
         CliError::NotDone(format!(
             "no such entry from {} to {}: {wanted}; {advice}",
             report.first,
