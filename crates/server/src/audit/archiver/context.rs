@@ -119,12 +119,8 @@ impl Archiver {
 
     pub(super) async fn open(&self, creates: bool) -> Result<Arc<ArchiveStore>, ArchiveError> {
         let location = &self.settings.to;
-        if let Location::Folder(path) = location {
-            let mount = Arc::clone(&self.mount);
-            let dir = path.clone();
-            let checked = archive_neighbour(path).call(move || mount.check(&dir)).await;
-            let checked = checked.map_err(std::io::Error::from).flatten();
-            checked.map_err(|error| unavailable(format!("cannot open {location}: {error}")))?;
+        if let Location::Folder(_) = location {
+            self.check_mount().await?;
             return Ok(Arc::new(ArchiveStore::connect(location, creates).await?));
         }
         if let Some(bucket) = self.bucket.lock().clone() {
@@ -132,6 +128,16 @@ impl Archiver {
         }
         let bucket = Arc::new(ArchiveStore::connect(location, false).await?);
         Ok(Arc::clone(self.bucket.lock().insert(bucket)))
+    }
+
+    /// Fails if a directory is no longer on the mount where this process has seen it.
+    pub(super) async fn check_mount(&self) -> Result<(), RequestError> {
+        let location @ Location::Folder(path) = &self.settings.to else { return Ok(()) };
+        let mount = Arc::clone(&self.mount);
+        let dir = path.clone();
+        let checked = archive_neighbour(path).call(move || mount.check(&dir)).await;
+        let checked = checked.map_err(std::io::Error::from).flatten();
+        checked.map_err(|error| unavailable(format!("cannot open {location}: {error}")))
     }
 
     /// Like [`Self::open`], but fails for a location that lacks the cursor's newest summary.

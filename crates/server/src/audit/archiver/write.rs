@@ -50,6 +50,8 @@ struct BuiltFile {
 }
 
 pub(super) async fn keep_writing(archiver: Archiver) {
+    // A follower notes the mount too, which may vanish before its first look. That look reports errors.
+    let _ = archiver.check_mount().await;
     let failures = &archiver.hosted.shipping_failures;
     let mut writer = ArchiveWriter::default();
     loop {
