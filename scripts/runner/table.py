@@ -94,7 +94,7 @@ STEPS = [
     ),
     Check(
         "long-tests",
-        "CONCLAVE_DUE_KEYS=20 run_tests long --filterset 'not test(/^neighbours::table::/)'",
+        "CONCLAVE_DUE_KEYS=20 run_tests long --filterset 'not test(/^neighbours::table::|small_disks_serve/)'",
         "the tests with the mark `long`",
     ),
     Check(
