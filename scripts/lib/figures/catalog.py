@@ -70,6 +70,7 @@ TABLES = {
     "nodes": Tables("measure/nodes"),
     "keys": Tables("measure/keys"),
     "audit-history": Tables("measure/audit-history"),
+    "audit-archive": Tables("measure/audit-archive"),
     "audit-search": Tables("measure/audit-search"),
     "accounts": Tables("measure/accounts"),
     "console": Tables("measure/console"),
