@@ -42,10 +42,10 @@ struct Attempts {
 }
 
 /// All that a detector needs of an entry.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Fingerprint {
     pub(crate) digest: u64,
-    time_ms: u64,
+    pub(crate) time_ms: u64,
     /// Whether the entry lacks the mark of a retry.
     pub(crate) is_first: bool,
 }

@@ -3,7 +3,7 @@
 //! `audit verify` computes the extracts of old files again, so these rules are part of the format.
 //! A later version may keep more entries, but must not demand them of an older summary.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use conclave_proto::audit::{
@@ -11,11 +11,12 @@ use conclave_proto::audit::{
 };
 use prost::Message;
 
+use super::request_queue::{Request, RequestQueue};
 use super::{ArchiveDefect, HOUR_MS};
 use crate::action::{AuditAction, Class};
 use crate::export::DecryptedEntry;
 use crate::parameters::{ACCOUNT, CALLER_ACCOUNT};
-use crate::repeats::{Fingerprint, REQUESTS_MAX, RepeatDetector, WINDOW_MS};
+use crate::repeats::{REQUESTS_MAX, RepeatDetector, WINDOW_MS};
 use crate::subject::session_role;
 
 /// A fold over consecutive files. It outlives a file, because a retry can follow in the next one.
@@ -24,7 +25,7 @@ pub struct Extractor {
     /// Only makes the fingerprints.
     detector: RepeatDetector,
     /// The requests of this file and of the minutes before it.
-    requests: VecDeque<Request>,
+    requests: RequestQueue,
     /// The position of the tally of each request of this file. These are the last `requests`.
     request_tallies: Vec<usize>,
     /// The fold has got all entries from this index up to `next`.
@@ -35,12 +36,6 @@ pub struct Extractor {
     positions: HashMap<Vec<u8>, usize>,
     /// The region in each node's last entry, since the file began or custody changed.
     regions: HashMap<String, String>,
-}
-
-struct Request {
-    index: u64,
-    time_ms: u64,
-    fingerprint: Fingerprint,
 }
 
 impl Extractor {
@@ -64,7 +59,8 @@ impl Extractor {
         if begins_file {
             self.forget_old_requests(data.time_ms);
             self.extract.first_ms = data.time_ms;
-            self.extract.repeats_from = self.requests.front().map_or(*index, |oldest| oldest.index);
+            self.extract.repeats_from =
+                self.requests.iter().next().map_or(*index, |oldest| oldest.index);
         }
         self.extract.last_ms = data.time_ms;
 
@@ -93,13 +89,13 @@ impl Extractor {
         self.regions.clear();
         // A new detector makes the result independent of the entries before `repeats_from`.
         let mut detector = RepeatDetector::default();
-        let known = self.requests.partition_point(|request| request.index < extract.repeats_from);
-        let retries = self.requests.range(known..).filter(|it| !it.fingerprint.is_first);
+        let is_known = |request: &Request| request.index >= extract.repeats_from;
+        let retries = self.requests.iter().filter(|it| is_known(it) && !it.fingerprint.is_first);
         let retried: HashSet<u64> = retries.map(|it| it.fingerprint.digest).collect();
         let tallies = std::mem::take(&mut self.request_tallies);
         let earlier = self.requests.len() - tallies.len();
         for (position, request) in self.requests.iter().enumerate() {
-            let is_repeat = position >= known
+            let is_repeat = is_known(&request)
                 && retried.contains(&request.fingerprint.digest)
                 && detector.push(request.fingerprint);
             if position >= earlier {
@@ -142,27 +138,25 @@ impl Extractor {
     fn add_request(&mut self, next: &DecryptedEntry, tally: Option<usize>) {
         let index = next.index;
         if index != self.next {
-            self.requests.clear();
+            self.requests = RequestQueue::default();
             self.request_tallies.clear();
             self.first = index;
         }
         self.next = index.saturating_add(1);
         if let Some(fingerprint) = self.detector.fingerprint(&next.entry) {
-            // A ring touches all its memory, so doubling it would waste up to 20 MB on the leader.
-            if self.requests.len() == self.requests.capacity() {
-                self.requests.reserve_exact(self.requests.len() / 16 + 64);
-            }
-            self.requests.push_back(Request { index, time_ms: next.data.time_ms, fingerprint });
+            self.requests.push(Request { index, time_ms: next.data.time_ms, fingerprint });
             self.request_tallies.extend(tally);
         }
     }
 
     fn forget_old_requests(&mut self, now_ms: u64) {
-        let old = self.requests.partition_point(|it| it.time_ms < now_ms.saturating_sub(WINDOW_MS));
+        let since_ms = now_ms.saturating_sub(WINDOW_MS);
+        let old = self.requests.iter().take_while(|it| it.time_ms < since_ms).count();
         let surplus = self.requests.len().saturating_sub(REQUESTS_MAX);
         let earlier = self.requests.len() - self.request_tallies.len();
-        self.requests.drain(..old.max(surplus).min(earlier));
-        self.requests.shrink_to(2 * self.requests.len());
+        for _ in 0..old.max(surplus).min(earlier) {
+            self.requests.pop();
+        }
     }
 }
 

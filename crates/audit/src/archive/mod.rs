@@ -13,6 +13,7 @@ mod extract;
 mod file;
 mod link;
 mod memory;
+mod request_queue;
 mod summary;
 
 pub use extract::{Extractor, network, to_archived};
