@@ -6,8 +6,7 @@ Goes on after a missed limit, and fails at the end. The limits are:
   two windows. The load pauses whenever it is ahead of that rate, so it comes in bursts of a fraction of a second.
 - With the larger history, a node's disk and memory, a join, a backup and a restore cost at most 1.2 times as much.
   Each history has its own cluster, and the two take turns, because the speed of a shared machine drifts. Both sizes
-  are rounded, so that the newest segment is a quarter full. The nodes never restart. A leader's memory also
-  depends on the last two minutes, so the old cluster pauses, and then ends with as many requests as the young one has.
+  are rounded, so that the newest segment is a quarter full. The nodes never restart.
 - `audit usage` is at least 20 times as fast as on a third cluster, whose nodes hold the whole log.
 
 A smoke run also needs a release build, and is too small to meet the limits:
@@ -57,9 +56,6 @@ WAIT_SECS_MAX = 600
 LOAD_SECS_MAX = 1_800
 # The allocator returns free memory after a second.
 REST_SECS = 3
-# The leader remembers the requests of this time, to recognize their retries.
-RETRY_WINDOW_SECS = 120
-LEADER_MEMORY = "anonymous memory of the leader, MiB"
 
 
 def launch() -> None:
@@ -130,12 +126,7 @@ class Benchmark:
         self.show(f"highest rate of single Encrypts, with {clients} clients, 1/s", peak)
         self.keep_pace(clients, peak / 2)
         self.catch_up()
-        segments = int(self.settings.entries[1] * self.entry_bytes() / SEGMENT_BYTES) + 1
-        self.load_until(BATCHES, (segments - self.young_segments()) * SEGMENT_BYTES)
-        self.wait_for_archive()
-        self.show("anonymous memory of the leader after minutes of batches, MiB", self.measure_space()[LEADER_MEMORY])
-        time.sleep(RETRY_WINDOW_SECS)
-        self.fill(segments)
+        self.fill(int(self.settings.entries[1] * self.entry_bytes() / SEGMENT_BYTES) + 1)
         archived = self.cluster.json("audit status")["targets"][0]["acknowledged"]
         for folder in ("entries/", "summaries/"):
             stored_bytes = sum(self.store.archive_sizes(folder).values())
@@ -144,11 +135,8 @@ class Benchmark:
     def grow_young(self) -> None:
         """Serves as many clients as the old cluster, and at most the smaller number of entries."""
         self.find_peak()
-        self.fill(self.young_segments())
+        self.fill(int((self.settings.entries[0] * self.entry_bytes() - NEWEST_BYTES) / SEGMENT_BYTES))
         self.check("the smaller history exceeds the window", self.cluster.json("audit status")["first"] > 0)
-
-    def young_segments(self) -> int:
-        return int((self.settings.entries[0] * self.entry_bytes() - NEWEST_BYTES) / SEGMENT_BYTES)
 
     def compare_costs(self, young: "Benchmark") -> None:
         for measure in (Benchmark.back_up_and_restore, Benchmark.join):
@@ -240,7 +228,7 @@ class Benchmark:
         costs = {
             "data directory, MiB": statistics.median(disk_mib(node, "data/**/*") for node in cluster.nodes),
             "of that, the audit log and its index, MiB": disk_mib(cluster.nodes[0], "data/domains/*/audit*/*"),
-            LEADER_MEMORY: memory.pop(leader),
+            "anonymous memory of the leader, MiB": memory.pop(leader),
             "anonymous memory of a follower, MiB": statistics.median(memory.values()),
         }
         say(f"at {cluster.size():,} entries, led by {leader}: {describe(costs)}")
