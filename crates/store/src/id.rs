@@ -10,6 +10,7 @@
 //!   not have the root key, so a sealed node cannot decrypt.
 //! - The *operator key* is split among people, the operators.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::ops::Bound;
 
@@ -184,10 +185,26 @@ impl Kind {
 }
 
 /// The id of a record: the kind and 16 bytes. Ids sort like their 17-byte encoding.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RecordId {
     kind: Kind,
     id: [u8; 16],
+}
+
+/// Compares numbers instead of bytes, because each lookup of a record compares dozens of ids.
+impl Ord for RecordId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let by_id = u128::from_be_bytes(self.id).cmp(&u128::from_be_bytes(other.id));
+        self.kind.cmp(&other.kind).then(by_id)
+    }
+}
+
+impl PartialOrd for RecordId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl RecordId {

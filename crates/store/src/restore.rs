@@ -233,7 +233,7 @@ impl Restorer {
         if parent == Some(id) {
             return Err(RestoreError::OwnParent { record: id });
         }
-        self.state.records.put(id, BlobDigest::of(&record.blob), parent);
+        self.state.records.restore(id, BlobDigest::of(&record.blob), parent);
         if let Some(proto::LastUse { time_ms, operation, audit_index }) = record.last_use {
             let time = TimeMs(time_ms);
             if time > self.state.time || audit_index >= self.state.head.size {

@@ -87,11 +87,25 @@ impl ChildSets {
             Some(_) => self.remove(&child),
             None => {}
         }
+        self.add(child, parent, |old| extend_digest(old, SetChange::Added, &child));
+    }
+
+    /// Adds a new child from a snapshot, and leaves the digest to [`Self::restore_digest`].
+    pub(crate) fn restore_child(&mut self, child: RecordId, parent: RecordId) {
+        self.add(child, parent, |old| old);
+    }
+
+    fn add(
+        &mut self,
+        child: RecordId,
+        parent: RecordId,
+        next: impl FnOnce(GuardDigest) -> GuardDigest,
+    ) {
         self.parents.insert(child, Parent(parent));
         self.children.insert((parent, child));
         let set = ChildSet::new(parent, child.kind());
         let old = self.summary(&set).unwrap_or(SetSummary { count: 0, digest: INITIAL_DIGEST });
-        let digest = extend_digest(old.digest, SetChange::Added, &child);
+        let digest = next(old.digest);
         self.summaries.insert(set, SetSummary { count: old.count + 1, digest });
     }
 

@@ -83,6 +83,14 @@ impl Records {
         self.toggle_checksum(&id, &digest);
     }
 
+    /// Like [`Self::put`], for a new record from a snapshot.
+    pub(crate) fn restore(&mut self, id: RecordId, digest: BlobDigest, parent: Option<RecordId>) {
+        if let Some(parent) = parent {
+            self.child_sets.restore_child(id, parent);
+        }
+        self.put(id, digest, None);
+    }
+
     pub(crate) fn delete(&mut self, id: &RecordId) {
         self.count_write(id);
         if let Some(old) = self.digests.remove(id) {

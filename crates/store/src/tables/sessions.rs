@@ -10,7 +10,7 @@
 //! predictable, so a compromised node could use the id of another node's future txn. The
 //! fingerprint keeps the real txn from getting the outcome of the forged txn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::limits::{MAX_OUTCOMES_PER_SESSION, MAX_SESSIONS};
 use crate::txn::body::Fingerprint;
@@ -105,7 +105,8 @@ impl SessionTable {
 /// can arrive out of order after a leader change.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RecentOutcomes {
-    outcomes: BTreeMap<u64, (Fingerprint, Outcome)>,
+    /// Sorted. Under ascending numbers, the nodes of a B-tree would stay half empty.
+    outcomes: VecDeque<(u64, (Fingerprint, Outcome))>,
     /// The highest evicted sequence number. A txn at or below the floor may have been applied
     /// already, so the txn is rejected.
     floor: u64,
@@ -114,7 +115,7 @@ pub(crate) struct RecentOutcomes {
 
 impl Default for RecentOutcomes {
     fn default() -> Self {
-        RecentOutcomes { outcomes: BTreeMap::new(), floor: 0, capacity: MAX_OUTCOMES_PER_SESSION }
+        RecentOutcomes { outcomes: VecDeque::new(), floor: 0, capacity: MAX_OUTCOMES_PER_SESSION }
     }
 }
 
@@ -132,7 +133,7 @@ impl RecentOutcomes {
     }
 
     pub(crate) fn last(&self) -> Option<u64> {
-        self.outcomes.keys().next_back().copied()
+        self.outcomes.back().map(|(sequence, _)| *sequence)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &(Fingerprint, Outcome))> {
@@ -143,7 +144,7 @@ impl RecentOutcomes {
         if sequence <= self.floor {
             return TxnLookup::Evicted;
         }
-        match self.outcomes.get(&sequence) {
+        match self.position(sequence).ok().map(|at| &self.outcomes[at].1) {
             None => TxnLookup::New,
             Some((stored, outcome)) if stored == fingerprint => TxnLookup::Duplicate(outcome),
             Some(_) => TxnLookup::UnknownSession,
@@ -156,17 +157,33 @@ impl RecentOutcomes {
         fingerprint: Fingerprint,
         outcome: Outcome,
     ) {
-        self.outcomes.insert(sequence, (fingerprint, outcome));
-        while self.outcomes.len() > self.capacity {
-            if let Some((evicted, _)) = self.outcomes.pop_first() {
-                self.floor = evicted;
-            }
+        // The default doubling would take twice the memory for the last outcome.
+        if self.len() == self.capacity {
+            self.outcomes.reserve_exact(1);
         }
+        let stored = (sequence, (fingerprint, outcome));
+        match self.position(sequence) {
+            Ok(at) => self.outcomes[at] = stored,
+            Err(at) => self.outcomes.insert(at, stored),
+        }
+        if self.len() > self.capacity
+            && let Some((evicted, _)) = self.outcomes.pop_front()
+        {
+            self.floor = evicted;
+        }
+    }
+
+    /// A binary search, with a shortcut for the usual new txn.
+    fn position(&self, sequence: u64) -> Result<usize, usize> {
+        if self.last() < Some(sequence) {
+            return Err(self.len());
+        }
+        self.outcomes.binary_search_by_key(&sequence, |(known, _)| *known)
     }
 
     fn validate(&self) {
         assert!(self.outcomes.len() <= self.capacity);
-        assert!(self.outcomes.keys().next().is_none_or(|first| *first > self.floor));
+        assert!(self.outcomes.front().is_none_or(|(first, _)| *first > self.floor));
     }
 }
 
