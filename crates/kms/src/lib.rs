@@ -48,7 +48,7 @@ pub mod xks {
 
 /// Residency rules, which pin keys to regions whatever the policies allow.
 pub mod residency {
-    pub use crate::engine::new_regions::{RegionsError, check_new_regions};
+    pub use crate::engine::new_regions::{RegionsCheck, RegionsError, check_new_regions};
     pub use crate::model::refusal::residency::{ResidencyRefusal, RuleProblem};
     pub use crate::model::residency::{
         CHANGE_TEXT_BYTES_MAX, LISTED_KEYS_MAX, Loosening, RULES_MAX, Regions, Rule, RuleChange,

@@ -10,7 +10,7 @@ use super::reads::Reads;
 use crate::model::refusal::residency::ResidencyRefusal;
 use crate::model::residency::Rule;
 
-const KEYS_PER_PAGE: usize = 1000;
+const KEYS_PER_PAGE: usize = 250;
 
 /// Checks that the residency rules let the domain have the allowed `regions`, and returns the guard
 /// on the rules. The transaction needs this guard, and a guard on the placement.
@@ -25,13 +25,50 @@ pub fn check_new_regions(
     keyring: &Keyring,
     regions: &[String],
 ) -> Result<(RecordId, Option<GuardDigest>), RegionsError> {
-    let cache = Cache::new();
-    // Only the ids of named records depend on the first account.
-    let mut reads = Reads::new(view, keyring, &cache, "");
-    let (rules, old) = (reads.residency()?, reads.allowed_regions()?);
-    let new = regions.iter().cloned().collect();
-    rules.check_regions(&old, &new, |rule| pins_any_key(&reads, rule))?;
-    Ok((Reads::RESIDENCY, reads.guard(Reads::RESIDENCY)))
+    let mut check = RegionsCheck::default();
+    loop {
+        if let Some(guard) = check.check_next_page(view, keyring, regions)? {
+            return Ok(guard);
+        }
+    }
+}
+
+/// [`check_new_regions`] in steps, so that a serving node can release its view in between.
+#[derive(Default)]
+pub struct RegionsCheck {
+    /// The rules that the keys up to `after` have passed.
+    rules_guard: Option<GuardDigest>,
+    after: Option<RecordId>,
+}
+
+impl RegionsCheck {
+    /// Returns the guard on the rules once the check is complete. Starts over if they change.
+    ///
+    /// # Errors
+    /// [`RegionsError`].
+    pub fn check_next_page(
+        &mut self,
+        view: &dyn View,
+        keyring: &Keyring,
+        regions: &[String],
+    ) -> Result<Option<(RecordId, Option<GuardDigest>)>, RegionsError> {
+        let cache = Cache::new();
+        // Only the ids of named records depend on the first account.
+        let mut reads = Reads::new(view, keyring, &cache, "");
+        let rules_guard = reads.guard(Reads::RESIDENCY);
+        let after = self.after.filter(|_| self.rules_guard == rules_guard);
+        let rules = reads.residency()?;
+        let old = reads.allowed_regions()?;
+        let new = regions.iter().cloned().collect();
+        let (page, has_more) = reads.unguarded_page(Kind::Key, after.as_ref(), KEYS_PER_PAGE);
+        let mut is_complete = true;
+        rules.check_regions(&old, &new, |rule| {
+            is_complete = !has_more;
+            pins_any_key(&reads, rule, &page)
+        })?;
+        *self = Self { rules_guard, after: page.last().copied() };
+        Ok(is_complete.then_some((Reads::RESIDENCY, rules_guard)))
+    }
 }
 
 /// The reason why a domain cannot get new allowed regions.
@@ -45,20 +82,14 @@ pub enum RegionsError {
     Unreadable(#[from] DecideError),
 }
 
-fn pins_any_key(reads: &Reads<'_>, rule: &Rule) -> Result<bool, RegionsError> {
+fn pins_any_key(reads: &Reads<'_>, rule: &Rule, page: &[RecordId]) -> Result<bool, RegionsError> {
     if rule.keys.keys().any(|key| !reads.unguarded_is_destroyed(*key)) {
         return Ok(true);
     }
-    let (mut after, mut has_more) = (None, true);
-    while has_more {
-        let (page, truncated) = reads.unguarded_page(Kind::Key, after.as_ref(), KEYS_PER_PAGE);
-        for record in &page {
-            let key = reads.unguarded_key_tags(*record)?;
-            if key.is_bound_by(rule) {
-                return Ok(true);
-            }
+    for record in page {
+        if reads.unguarded_key_tags(*record)?.is_bound_by(rule) {
+            return Ok(true);
         }
-        (after, has_more) = (page.last().copied(), truncated);
     }
     Ok(false)
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use conclave_audit::parameters::{APPROVED_BY, Step};
-use conclave_kms::residency::check_new_regions;
+use conclave_kms::residency::RegionsCheck;
 use conclave_proto::Feature;
 use conclave_proto::record::{self, Member};
 use conclave_proto::seal::AllowRegions;
@@ -62,11 +62,19 @@ pub(crate) async fn set_placement(
     let moved: Vec<String> =
         pairs().filter(|(new, old)| new != old).map(|(new, _)| new.name.clone()).collect();
     let regions = placement.to_record().regions;
-    let rules_guard = hosted.with_keyring(|keyring| {
-        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        check_new_regions(&hosted.replica.view(), keyring, &regions)
-            .map_err(|error| precondition(error.to_string()))
-    })?;
+    let mut check = RegionsCheck::default();
+    let rules_guard = loop {
+        let checked = hosted.with_keyring(|keyring| {
+            let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+            check
+                .check_next_page(&hosted.replica.view(), keyring, &regions)
+                .map_err(|error| precondition(error.to_string()))
+        })?;
+        match checked {
+            Some(guard) => break guard,
+            None => tokio::task::yield_now().await,
+        }
+    };
     guards.extend([rules_guard]);
     let mut parameters = placement.audit_parameters(roster.voters());
     parameters.push(Step::Commit.to_parameter());
