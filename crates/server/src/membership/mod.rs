@@ -11,6 +11,7 @@ mod audit_key;
 pub(crate) mod enter;
 pub(crate) mod init;
 pub(crate) mod join;
+mod known_keys;
 pub(crate) mod operator_shares;
 pub(crate) mod own_record;
 pub(crate) mod placement;

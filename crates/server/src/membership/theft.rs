@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::{ErrorKind, RequestError, precondition, unavailable, unfinished};
 use conclave_audit::parameters::{COMPROMISED, Step};
-use conclave_kms::{KeyId, Request};
+use conclave_kms::Request;
 use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
@@ -34,6 +34,7 @@ use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::audit::read::audit_hash_at;
 use crate::execute::commit::read_barrier;
 use crate::execute::decide::look_up;
+use crate::membership::known_keys::add_known_keys;
 use crate::membership::verify::{VerifiedNode, verify_node};
 use crate::node::pending::StolenNode;
 use crate::status::fetch_member_status;
@@ -150,15 +151,17 @@ impl AdminProcedure<'_> {
         let missing = self.wait_for_proofs(deadline).await?;
         self.retire_issuing_ca().await?;
         let deleted_access_keys = self.delete_access_keys().await?;
-        let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
-        let known_keys = keys.iter().map(|key| KeyId::new(*key.id()).to_string()).collect();
-        Ok(DealtOperatorShares {
+        let mut dealt = DealtOperatorShares {
             share_epoch: epoch.0,
             missing,
-            known_keys,
             deleted_access_keys,
             ..Default::default()
+        };
+        add_known_keys(&mut dealt, |after, limit| {
+            hosted.replica.view().list(Kind::Key, after.as_ref(), limit)
         })
+        .await;
+        Ok(dealt)
     }
 
     /// Deletes the keys of the issuing CA, if any. The thief can no longer write records, so a CA

@@ -101,7 +101,12 @@ pub(crate) async fn run(
     });
     if let Some(CompromisedNode { name, .. }) = &plan.compromised {
         json["removed"] = name.as_str().into();
-        json["known_keys"] = dealt.known_keys.clone().into();
+        let mut known_keys = dealt.known_keys.clone();
+        if dealt.known_keys_left_out > 0 {
+            known_keys.pop(); // The sentence for older clients.
+        }
+        json["known_keys"] = known_keys.into();
+        json["known_keys_left_out"] = dealt.known_keys_left_out.into();
         json["deleted_access_keys"] = dealt.deleted_access_keys.clone().into();
     }
     if new_audit_key {
@@ -169,6 +174,13 @@ fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) ->
              `conclave access-key create`: {}",
             dealt.deleted_access_keys.join(", ")
         )?;
+    }
+    if dealt.known_keys_left_out > 0 {
+        return writeln!(
+            out,
+            "\n{name} had the material of all keys, which are too many to list here. Run `conclave key list --ids-only` \
+             in each account now. Replace each key and re-encrypt its data."
+        );
     }
     if !dealt.known_keys.is_empty() {
         writeln!(
