@@ -5,6 +5,8 @@ use crate::text::escape_html;
 
 /// The start of a note that stands out.
 pub(crate) const WARNING: &str = "WARNING: ";
+/// A browser stays fast with tables of this length. The commands have no limit.
+pub(crate) const ROWS_MAX: usize = 2_000;
 /// A date or a name of this length keeps to one line.
 const UNBROKEN_BYTES_MAX: usize = 24;
 
@@ -30,12 +32,12 @@ pub(crate) fn begin_page(title: &str, badge: Option<Badge>) -> String {
     )
 }
 
-/// A whole table under its title. Empty if the table has no rows.
-pub(crate) fn render_section(table: &Table) -> String {
+/// A table under its title. Empty if the table has no rows.
+pub(crate) fn render_section(table: &Table, rows_max: usize) -> String {
     if table.rows.is_empty() {
         return String::new();
     }
-    format!("<h2>{}</h2>\n{}", escape_html(&table.title), render_table(table, usize::MAX))
+    format!("<h2>{}</h2>\n{}", escape_html(&table.title), render_table(table, rows_max))
 }
 
 /// The rows and the notes, without the title. A note says so if `rows_max` cuts the table.
@@ -59,10 +61,11 @@ pub(crate) fn render_table(table: &Table, rows_max: usize) -> String {
         }
         html += "</table></div>\n";
     }
-    let cut = (rows.len() > rows_max).then(|| {
+    let shown = rows.len().min(rows_max);
+    let cut = (table.row_count() > shown).then(|| {
         format!(
-            "INCOMPLETE: the table shows {rows_max} of {} rows; use the command line for the rest.",
-            rows.len()
+            "INCOMPLETE: the table shows {shown} of {} rows; use the command line for the rest.",
+            table.row_count()
         )
     });
     for note in cut.iter().chain(notes) {

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_input::time::DAY_MS;
-use conclave_proto::v1::{
-    GetKeyLastUsageResponse, GetKeyRotationStatusResponse, KeyMetadata, RotationsListEntry,
-};
+use conclave_proto::v1::{GetKeyLastUsageResponse, GetKeyRotationStatusResponse, KeyMetadata};
 use serde::Serialize;
 
 use crate::copies::Copies;
@@ -13,7 +11,7 @@ use crate::table::Table;
 use crate::text::{date, key_id};
 
 /// All keys.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default)]
 pub struct Inventory {
     /// By [`InventoryKey::name`].
     pub keys: Vec<InventoryKey>,
@@ -21,6 +19,8 @@ pub struct Inventory {
     pub unreadable: Vec<String>,
     /// The regions of the domain's nodes, each of which holds every key.
     pub regions: Vec<String>,
+    /// The positions in `keys`, in the order of their ARNs. [`Self::sort`] fills them.
+    pub by_arn: Vec<usize>,
 }
 
 /// The facts about one key.
@@ -73,7 +73,7 @@ impl InventoryKey {
     pub fn new(
         key: KeyMetadata,
         rotation: &GetKeyRotationStatusResponse,
-        rotations: &[RotationsListEntry],
+        last_rotation_ms: Option<u64>,
         used: &GetKeyLastUsageResponse,
         now_ms: u64,
     ) -> Self {
@@ -99,7 +99,7 @@ impl InventoryKey {
             rotation_days: rotation
                 .rotation_period_in_days
                 .filter(|_| rotation.key_rotation_enabled),
-            last_rotation_ms: rotations.iter().filter_map(|it| it.rotation_date_ms).max(),
+            last_rotation_ms,
             next_rotation_ms: rotation.next_rotation_date_ms,
             last_use_ms: used.key_last_usage.as_ref().map(|last| last.timestamp_ms),
             residency_rules: key.residency_rules,
@@ -113,6 +113,39 @@ impl InventoryKey {
 }
 
 impl Inventory {
+    /// Sorts and indexes the keys, once all are added.
+    pub fn sort(&mut self) {
+        self.keys.sort_by_cached_key(|key| key.name().to_owned());
+        let keys = &self.keys;
+        self.by_arn = (0..keys.len()).collect();
+        self.by_arn.sort_unstable_by_key(|at| &keys[*at].arn);
+    }
+
+    pub(crate) fn find(&self, arn: &str) -> Option<&InventoryKey> {
+        let found = self.by_arn.binary_search_by(|at| self.keys[*at].arn.as_str().cmp(arn));
+        found.ok().map(|at| &self.keys[self.by_arn[at]])
+    }
+
+    /// Counts the keys of each kind, for a report that has no room for them all.
+    pub(crate) fn to_overview(&self) -> Table {
+        let mut kinds: BTreeMap<_, [usize; 4]> = BTreeMap::new();
+        for key in &self.keys {
+            let [all, rotating, imported, unused] =
+                kinds.entry((&key.spec, &key.state)).or_default();
+            *all += 1;
+            *rotating += usize::from(key.rotation_days.is_some());
+            *imported += usize::from(key.imported);
+            *unused += usize::from(key.last_use_ms.is_none());
+        }
+        let rows = kinds.into_iter().map(|((spec, state), counts)| {
+            let [all, rotating, imported, unused] = counts.map(|count| count.to_string());
+            [spec.clone(), state.clone(), all, rotating, imported, unused]
+        });
+        let columns = ["SPEC", "STATE", "KEYS", "WITH ROTATION", "IMPORTED", "NEVER USED"];
+        Table::new("Keys by kind", columns, rows)
+            .with_notes(&["`conclave key inventory --csv` lists every key."])
+    }
+
     /// The limits of the answer.
     pub fn notes(&self) -> Vec<String> {
         let Some(first) = self.unreadable.first() else { return Vec::new() };
@@ -123,8 +156,8 @@ impl Inventory {
         )]
     }
 
-    /// The keys for people. An unreadable key has a row too.
-    pub fn to_table(&self) -> Table {
+    /// The first `rows_max` keys for people. An unreadable key has a row too.
+    pub fn to_table(&self, rows_max: usize) -> Table {
         let day = |ms: Option<u64>| ms.map_or("never".to_owned(), date);
         let rows = self.keys.iter().map(|key| {
             let mut places = vec![self.regions.join(", ")];
@@ -158,7 +191,7 @@ impl Inventory {
             "RESIDENCY",
             "DESCRIPTION",
         ];
-        Table::new("Keys", columns, rows.chain(unreadable)).with_notes(&self.notes())
+        Table::of_first("Keys", columns, rows.chain(unreadable), rows_max).with_notes(&self.notes())
     }
 }
 
@@ -174,7 +207,7 @@ mod tests {
             ("AWS_KMS", Some(Default::default()), true),
         ] {
             let key = KeyMetadata { origin: origin.to_owned(), transit, ..Default::default() };
-            let listed = InventoryKey::new(key, &Default::default(), &[], &Default::default(), 0);
+            let listed = InventoryKey::new(key, &Default::default(), None, &Default::default(), 0);
             assert_eq!(listed.imported, is_imported);
         }
     }

@@ -1,7 +1,9 @@
 //! A search of keys as a person states it, for `conclave key list` and the console.
 
+use std::cmp::Reverse;
+
 use conclave_input::time::DAY_MS;
-use conclave_proto::v1::{SearchKeysRequest, SearchKeysResponse, TagFilter};
+use conclave_proto::v1::{FoundKey, SearchKeysRequest, SearchKeysResponse, TagFilter};
 use serde::Deserialize;
 
 /// The order and the filters of a search. The node checks the values.
@@ -48,7 +50,28 @@ impl KeySort {
     }
 }
 
+/// The place of a key in the order of a search. Keys of the same rank follow the order of their ids.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
+pub enum KeyRank {
+    Ascending(Vec<u8>),
+    Descending(Reverse<Vec<u8>>),
+    Unnamed,
+    Undescribed,
+}
+
 impl KeyQuery {
+    /// Ranks a key as a node does.
+    pub fn rank(&self, key: &FoundKey) -> KeyRank {
+        let Some(metadata) = &key.key_metadata else { return KeyRank::Undescribed };
+        let value = match (self.sort, metadata.aliases.first()) {
+            (KeySort::Created, _) => metadata.creation_date_ms.to_be_bytes().to_vec(),
+            (KeySort::Alias, Some(alias)) => alias.as_bytes().to_ascii_lowercase(),
+            (KeySort::Alias, None) => return KeyRank::Unnamed,
+        };
+        if self.reverse { KeyRank::Descending(Reverse(value)) } else { KeyRank::Ascending(value) }
+    }
+
     /// The request for the first page, of the default size.
     pub fn to_request(&self, now_ms: u64) -> SearchKeysRequest {
         let days_ago = |days: u32| now_ms.saturating_sub(u64::from(days) * DAY_MS);

@@ -1,5 +1,6 @@
 //! The wording of a residency report. The terminal and the HTML file show the same page.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use conclave_audit::archive::SUMMARIES_NOTE;
@@ -11,9 +12,12 @@ use conclave_audit::{
 };
 
 use crate::evidence::{Chapter, title};
-use crate::html::{Badge, begin_page, render_section, render_table};
+use crate::html::{Badge, ROWS_MAX, begin_page, render_section, render_table};
 use crate::table::Table;
 use crate::text::{or_dash, utc};
+
+/// A file of its own has more room than a chapter, but not for a million pinned keys.
+const FILE_ROWS_MAX: usize = 10_000;
 
 /// A report as plain texts, none of them escaped.
 pub struct Page {
@@ -100,7 +104,7 @@ impl Page {
         Chapter { title: title::RESIDENCY, summary, command: "residency report", tables }
     }
 
-    /// The page as a file of its own, with all rows.
+    /// The page as a file of its own. It cuts long tables, and says so.
     pub fn to_html(&self) -> String {
         let badge = match self.verdict {
             Verdict::Ok => Badge { class: "ok", text: "no violation" },
@@ -110,7 +114,7 @@ impl Page {
         let facts = self.facts.iter().map(|(name, value)| [(*name).to_owned(), value.clone()]);
         let mut html = begin_page(&self.title, Some(badge));
         html += &render_table(&Table::without_header("", facts), usize::MAX);
-        html.extend(self.sections.iter().map(render_section));
+        html.extend(self.sections.iter().map(|table| render_section(table, FILE_ROWS_MAX)));
         let version = env!("CARGO_PKG_VERSION");
         html + &format!(
             "<footer>Made by Conclave {version}. This page is not signed: to check the page, run \
@@ -238,7 +242,12 @@ fn pins(pins: &[PinVerdict]) -> Option<Table> {
         [pin.key_id.clone(), rule, time(pin.since), end(pin.until), verdict]
     };
     let columns = ["KEY", "RULE", "FROM", "UNTIL", "VERDICT"];
-    table_section("Pinned keys", columns, pins.iter().map(row).collect())
+    let mut pins = Vec::from_iter(pins);
+    if pins.len() > ROWS_MAX {
+        // The violations must survive the cut of a web page.
+        pins.sort_by_key(|pin| Reverse(pin.verdict));
+    }
+    table_section("Pinned keys", columns, pins.into_iter().map(row).collect())
 }
 
 fn list(heading: &'static str, items: impl IntoIterator<Item = String>) -> Option<Table> {
@@ -318,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_has_every_row_and_text_from_the_log_cannot_drive_a_browser() {
+    fn the_file_has_long_tables_and_text_from_the_log_cannot_drive_a_browser() {
         let hostile = || "<script>&\u{1b}\u{202e}\n".to_owned();
         let page = Page {
             title: hostile(),
@@ -333,5 +342,7 @@ mod tests {
         assert_eq!(html.matches("&lt;script&gt;&amp;").count(), 3_004);
         assert!(!html.contains("<script") && !html.contains(['\u{1b}', '\u{202e}']));
         assert!(html.contains("default-src 'none'"));
+        let sections = vec![Table::without_header("Imports", vec![[String::new()]; 10_001])];
+        assert!(Page { sections, ..page }.to_html().contains("shows 10000 of 10001 rows"));
     }
 }

@@ -16,6 +16,9 @@ pub struct Table {
     pub columns: Vec<&'static str>,
     /// An absent value is an empty text.
     pub rows: Vec<Vec<String>>,
+    /// The number of further rows, which the table does not hold.
+    #[serde(skip)]
+    pub rows_left_out: usize,
     /// The limits of the answer, as sentences.
     pub notes: Vec<String>,
 }
@@ -28,7 +31,23 @@ impl Table {
         rows: impl IntoIterator<Item = [String; N]>,
     ) -> Self {
         let rows = rows.into_iter().map(Vec::from).collect();
-        Self { title: title.to_owned(), columns: columns.into(), rows, notes: Vec::new() }
+        Self { title: title.to_owned(), columns: columns.into(), rows, ..Self::default() }
+    }
+
+    /// Like [`Self::new`], but only counts the rows after the first `rows_max`.
+    pub fn of_first<const N: usize>(
+        title: &str,
+        columns: [&'static str; N],
+        mut rows: impl Iterator<Item = [String; N]>,
+        rows_max: usize,
+    ) -> Self {
+        let first = Self::new(title, columns, rows.by_ref().take(rows_max));
+        Self { rows_left_out: rows.count(), ..first }
+    }
+
+    /// The number of rows in the whole answer.
+    pub fn row_count(&self) -> usize {
+        self.rows.len() + self.rows_left_out
     }
 
     /// A table without a header, such as names with their values, or a list with a single column.

@@ -6,7 +6,7 @@ use conclave_audit::subject::{split_subject_name, subject_name};
 use conclave_policy::{Principal, StatementEffect, without_role_path};
 use serde::Serialize;
 
-use crate::access::{Model, is_trusted};
+use crate::access::{Key, Model, is_trusted};
 use crate::inventory::Inventory;
 use crate::table::Table;
 use crate::text::{date, key_id};
@@ -62,7 +62,7 @@ impl TooYoung {
 }
 
 /// Leaves out the keys, grants and principals that are younger than the period, and the parents of
-/// stored keys. `model` has the keys of the inventory.
+/// stored keys. `model` has at least the keys that have grants, or whose policies name roles.
 pub fn find_unused(
     model: &Model,
     inventory: &Inventory,
@@ -131,6 +131,11 @@ impl UnusedItem {
             "A key with stored keys is never listed, and their clients may need their roles only when they start.",
         ])
     }
+}
+
+/// Whether the key's grants or policy matter to [`find_unused`].
+pub(crate) fn gives_rights(key: &Key) -> bool {
+    !key.grants.is_empty() || key.policy.principals().any(|it| matches!(it, Principal::Role { .. }))
 }
 
 /// Pairs of role and principal. A role also counts if a grant or a key policy names the role, although

@@ -1,6 +1,6 @@
 //! The keys that each alias names, and has named, according to the entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_proto::audit::{Entry, Outcome};
 
@@ -17,6 +17,8 @@ use crate::parameters::{ALIAS, ALIAS_NAME, TARGET_KEY_ID, parameter};
 pub struct AliasHistory {
     /// The key of each alias.
     present: BTreeMap<Alias, String>,
+    /// The same pairs, sorted by key.
+    by_key: BTreeSet<(String, Alias)>,
     /// By key and alias: the time by which the key had lost the alias.
     former: BTreeMap<String, BTreeMap<Alias, u64>>,
 }
@@ -124,13 +126,16 @@ impl AliasHistory {
     }
 
     fn find_aliases(&self, key_id: &str) -> Vec<Alias> {
-        let aliases = self.present.iter().filter(|(_, target)| *target == key_id);
-        aliases.map(|(alias, _)| alias.clone()).collect()
+        let pairs = self.by_key.range((key_id.to_owned(), Alias::new(None, ""))..);
+        pairs.take_while(|(key, _)| key == key_id).map(|(_, alias)| alias.clone()).collect()
     }
 
     /// Gives `alias` to `target`. The alias's last key, and every other key of `entry`, loses it.
     fn set(&mut self, alias: Alias, target: Option<&str>, entry: &Entry) {
         let last = self.present.remove(&alias);
+        if let Some(last) = &last {
+            self.by_key.remove(&(last.clone(), alias.clone()));
+        }
         for key in entry.resources.iter().filter_map(|arn| key_id(arn)).chain(last.as_deref()) {
             if Some(key) != target {
                 let aliases = self.former.entry(key.to_owned()).or_default();
@@ -141,6 +146,7 @@ impl AliasHistory {
             if let Some(aliases) = self.former.get_mut(target) {
                 aliases.remove(&alias);
             }
+            self.by_key.insert((target.to_owned(), alias.clone()));
             self.present.insert(alias, target.to_owned());
         }
     }

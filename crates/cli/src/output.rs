@@ -11,6 +11,7 @@ pub(crate) use conclave_analysis::text::{escaped, indented, lines, or_dash, prin
 use conclave_client::Reply;
 use conclave_input::terminal::TextWriter;
 use conclave_neighbour::stderr::{QueuedStderr, is_queued};
+use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -89,6 +90,53 @@ pub(crate) fn table<const N: usize>(
         table.add_row(row.map(|text| Cell::new(printable(&text))));
     }
     table
+}
+
+/// [`table`] needs kilobytes for each row, so longer answers use [`write_long_table`].
+pub(crate) const TABLE_ROWS_MAX: usize = 10_000;
+
+/// Prints the layout of [`table`] row by row, but takes every character to be one column wide.
+pub(crate) fn write_long_table(
+    out: &mut dyn Write,
+    header: &[&str],
+    rows: &[Vec<String>],
+) -> io::Result<()> {
+    let header: Vec<_> = header.iter().map(|name| (*name).to_owned()).collect();
+    let mut widths = vec![0_usize; header.len()];
+    for row in std::iter::once(&header).chain(rows) {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    for row in std::iter::once(&header).chain(rows) {
+        let mut line = String::new();
+        for (&width, cell) in widths.iter().zip(row) {
+            line += &format!(" {:width$} ", or_dash(&printable(cell)));
+        }
+        writeln!(out, "{}", line.trim_end())?;
+    }
+    Ok(())
+}
+
+/// A JSON object with a long list, which as a [`Value`] would take many times the memory.
+pub(crate) struct WithList<'a, T> {
+    /// The object, with any value in the list's field.
+    pub(crate) object: Value,
+    pub(crate) field: &'static str,
+    pub(crate) items: &'a [T],
+}
+
+impl<T: Serialize> Serialize for WithList<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        for (name, value) in self.object.as_object().into_iter().flatten() {
+            match name == self.field {
+                true => map.serialize_entry(name, self.items)?,
+                false => map.serialize_entry(name, value)?,
+            }
+        }
+        map.end()
+    }
 }
 
 /// Formats pairs as `a=1, b=2`, or as a dash.

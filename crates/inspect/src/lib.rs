@@ -9,8 +9,10 @@ pub mod enrolments;
 mod error;
 pub mod health;
 mod inventory;
+mod key_pages;
 mod pages;
 
 pub use error::{InspectError, NamedError};
 pub use inventory::read_inventory;
+pub use key_pages::KeyPages;
 pub use pages::{Listing, Page, PagedRequest, all_pages, first_items};

@@ -155,8 +155,11 @@ pub(super) fn list_keys(cluster: &Cluster, node: usize) -> Result<HashSet<String
     let client = cluster.client_of(ADMIN, [node])?;
     let (mut keys, mut marker) = (HashSet::new(), Some(String::new()));
     while let Some(from) = marker {
-        let page =
-            block_on(client.list_keys(ListKeysRequest { limit: Some(1_000), marker: from }))?;
+        let page = block_on(client.list_keys(ListKeysRequest {
+            limit: Some(1_000),
+            marker: from,
+            ..Default::default()
+        }))?;
         keys.extend(page.value.keys.into_iter().map(|key| key.key_id));
         marker = page.value.next_marker.filter(|_| page.value.truncated);
     }

@@ -19,7 +19,7 @@ pub const KEY_POLICY_NAME: &str = "default";
 #[derive(Debug, Default)]
 pub struct PolicyHistory {
     /// By resource and name, without texts and diffs.
-    versions: BTreeMap<String, BTreeMap<String, Vec<PolicyVersion>>>,
+    versions: BTreeMap<(String, String), Vec<PolicyVersion>>,
     /// By digest. Any entry can supply the text for an entry without annotations.
     texts: BTreeMap<String, String>,
 }
@@ -86,10 +86,11 @@ impl PolicyHistory {
             let text = default_key_policy(&DomainInfo { name: String::new(), account });
             set.insert(KEY_POLICY_NAME.to_owned(), self.keep_text(&text));
         }
-        let policies = self.versions.entry(resource.clone()).or_default();
         let removed: Vec<&str> = match action {
             AuditAction::DestroyKey | AuditAction::DeleteRole => {
-                policies.keys().map(String::as_str).collect()
+                let later = self.versions.range((resource.clone(), String::new())..);
+                let own = later.take_while(|((owner, _), _)| owner == resource);
+                own.map(|((_, name), _)| name.as_str()).collect()
             }
             _ => parameter(entry, "Detach").unwrap_or_default().split_terminator(',').collect(),
         };
@@ -97,7 +98,7 @@ impl PolicyHistory {
             removed.into_iter().map(|name| (name.to_owned(), None)).collect();
         changes.extend(set.into_iter().map(|(name, digest)| (name, Some(digest))));
         for (name, sha256) in changes {
-            let versions = policies.entry(name).or_default();
+            let versions = self.versions_of(resource, &name);
             if sha256.is_some() || versions.last().is_none_or(|last| last.sha256.is_some()) {
                 versions.push(PolicyVersion {
                     time_ms: Some(entry.time_ms),
@@ -114,7 +115,7 @@ impl PolicyHistory {
     /// Adds a policy that was read from the cluster before the log, after the last entry.
     pub fn add_present(&mut self, resource: &str, name: &str, text: &str) {
         let digest = self.keep_text(text);
-        if self.versions.get(resource).is_none_or(|policies| !policies.contains_key(name)) {
+        if !self.versions.contains_key(&(resource.to_owned(), name.to_owned())) {
             self.confirm(resource, name, digest);
         }
     }
@@ -122,22 +123,20 @@ impl PolicyHistory {
     /// The versions that `selects` accepts, oldest first, each with the diff from its predecessor.
     pub fn versions(&self, selects: impl Fn(&PolicyVersion) -> bool) -> Vec<PolicyVersion> {
         let mut found = Vec::new();
-        for (resource, policies) in &self.versions {
-            for (name, versions) in policies {
-                for (at, version) in versions.iter().enumerate() {
-                    let until_ms = versions[at + 1..].iter().find_map(|next| next.time_ms);
-                    let mut version = PolicyVersion {
-                        resource: resource.clone(),
-                        name: name.clone(),
-                        until_ms,
-                        ..version.clone()
-                    };
-                    if selects(&version) {
-                        version.policy =
-                            version.sha256.as_ref().and_then(|it| self.texts.get(it)).cloned();
-                        version.diff = self.compare(versions[..at].last(), Some(&version));
-                        found.push(version);
-                    }
+        for ((resource, name), versions) in &self.versions {
+            for (at, version) in versions.iter().enumerate() {
+                let until_ms = versions[at + 1..].iter().find_map(|next| next.time_ms);
+                let mut version = PolicyVersion {
+                    resource: resource.clone(),
+                    name: name.clone(),
+                    until_ms,
+                    ..version.clone()
+                };
+                if selects(&version) {
+                    version.policy =
+                        version.sha256.as_ref().and_then(|it| self.texts.get(it)).cloned();
+                    version.diff = self.compare(versions[..at].last(), Some(&version));
+                    found.push(version);
                 }
             }
         }
@@ -153,8 +152,8 @@ impl PolicyHistory {
                 && it.until_ms.is_none_or(|until| time_ms < until)
         });
         for version in &mut found {
-            version.diff =
-                self.compare(Some(version), self.versions[&version.resource][&version.name].last());
+            let policy = (version.resource.clone(), version.name.clone());
+            version.diff = self.compare(Some(version), self.versions[&policy].last());
         }
         found
     }
@@ -169,14 +168,15 @@ impl PolicyHistory {
         Some(if old == new { String::new() } else { diff(&old, &new) })
     }
 
+    /// Most keys keep their first policy, so a new list has room for only one.
+    fn versions_of(&mut self, resource: &str, name: &str) -> &mut Vec<PolicyVersion> {
+        let policy = (resource.to_owned(), name.to_owned());
+        self.versions.entry(policy).or_insert_with(|| Vec::with_capacity(1))
+    }
+
     /// Records that a policy is in force, even if no entry has set the policy.
     fn confirm(&mut self, resource: &str, name: &str, digest: String) {
-        let versions = self
-            .versions
-            .entry(resource.to_owned())
-            .or_default()
-            .entry(name.to_owned())
-            .or_default();
+        let versions = self.versions_of(resource, name);
         if versions.last().is_none_or(|last| last.sha256.as_ref() != Some(&digest)) {
             versions.push(PolicyVersion { sha256: Some(digest), ..PolicyVersion::default() });
         }

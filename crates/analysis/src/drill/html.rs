@@ -23,7 +23,7 @@ pub fn render(report: &Report) -> String {
         page += &format!("<p class=\"{verdict}\">{}</p>\n", escape_html(finding));
     }
     let facts = report.facts().map(|(name, value)| [name.to_owned(), value]);
-    page += &render_section(&Table::without_header("Result", facts));
+    page += &render_section(&Table::without_header("Result", facts), usize::MAX);
     if !report.spans.is_empty() || !report.slowest_calls_ms.is_empty() {
         page += &format!("<h2>Timeline</h2>\n{}", plot(report));
     }
@@ -34,7 +34,7 @@ pub fn render(report: &Report) -> String {
         Table::without_header("Events", events),
         Table::new("Preflight", Report::CHECK_COLUMNS, report.check_rows()),
     ];
-    page.extend(tables.iter().map(render_section));
+    page.extend(tables.iter().map(|table| render_section(table, usize::MAX)));
     page + "</html>\n"
 }
 

@@ -77,18 +77,21 @@ impl ChangeRow {
         }
     }
 
+    /// The keys that a principal creates are one series, or they would crowd out every deletion.
     fn series(&self) -> Series<'_> {
-        Series { action: &self.action, principal: &self.principal, resources: &self.resources }
+        let is_creation = self.action == AuditAction::CreateKey.name();
+        let resources: &[String] = if is_creation { &[] } else { &self.resources };
+        Series { action: &self.action, principal: &self.principal, resources }
     }
 
-    /// The newest change first. The rows for which the page has no room come last, where the page
-    /// cuts the table. `name` words a resource.
+    /// The newest change first. Leaves out the rows for which the page has no room.
+    /// `name` words a resource.
     pub(super) fn to_table(title: &str, changes: &[Self], name: impl Fn(&str) -> String) -> Table {
         let names = |resources: &[String]| {
             resources.iter().map(|resource| name(resource)).collect::<Vec<_>>().join(", ")
         };
         let ordered = order_for_cut(changes);
-        let rows = ordered.iter().map(|it| {
+        let rows = ordered.iter().take(ROWS_MAX).map(|it| {
             [
                 utc(it.time_ms),
                 names(&it.resources),
@@ -98,7 +101,9 @@ impl ChangeRow {
                 it.index.to_string(),
             ]
         });
-        Table::new(title, ["TIME", "OF", "ACTION", "DETAILS", "PRINCIPAL", "ENTRY"], rows)
+        let table =
+            Table::new(title, ["TIME", "OF", "ACTION", "DETAILS", "PRINCIPAL", "ENTRY"], rows);
+        Table { rows_left_out: changes.len().saturating_sub(ROWS_MAX), ..table }
             .with_notes(&describe_left_out(ordered.get(ROWS_MAX..).unwrap_or_default(), names))
     }
 }
@@ -131,7 +136,7 @@ fn describe_left_out(left_out: &[&ChangeRow], names: impl Fn(&[String]) -> Strin
     let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let mut notes = vec![
-        "Where a principal has repeated an action on the same resources, the older repeats are left out first.".to_owned(),
+        "Where a principal has repeated an action on the same resources, or has created many keys, the older repeats are left out first.".to_owned(),
     ];
     for (Series { action, principal, resources }, count) in counts.iter().take(SERIES_NAMED_MAX) {
         let target = match resources.is_empty() {

@@ -1,13 +1,12 @@
 //! The report as a single HTML file, which runs no script and loads nothing.
 
+pub(super) use crate::html::ROWS_MAX;
 use crate::html::{begin_page, render_table};
 use crate::table::Table;
 use crate::text::escape_html;
 
 /// The start of the title. [`is_report`] knows the files of earlier releases by it.
 const TITLE: &str = "Key management report: ";
-/// A browser stays fast with tables of this length. The commands have no limit.
-pub(super) const ROWS_MAX: usize = 2_000;
 /// The title of a table with the keys for which a chapter has no room.
 pub(super) const KEYS_LEFT_OUT: &str = "Keys that this chapter leaves out";
 
@@ -43,9 +42,9 @@ pub fn is_report(start: &[u8]) -> bool {
 
 /// A sentence for each chapter that has no room for its whole answer.
 pub fn describe_cuts(chapters: &[Chapter]) -> Vec<String> {
-    let is_cut = |table: &Table| table.rows.len() > ROWS_MAX || table.title == KEYS_LEFT_OUT;
+    let is_cut = |table: &Table| table.row_count() > ROWS_MAX || table.title == KEYS_LEFT_OUT;
     let cut = chapters.iter().filter(|chapter| chapter.tables.iter().any(is_cut));
-    cut.map(|it| format!("INCOMPLETE: the chapter \"{}\" is cut at {ROWS_MAX} rows; use the command line for the rest.", it.title)).collect()
+    cut.map(|it| format!("INCOMPLETE: the chapter \"{}\" is cut at {ROWS_MAX} rows; `conclave {}` has no limit, and `conclave audit list` has all events.", it.title, it.command)).collect()
 }
 
 /// Renders the page, with the table `attention` first.

@@ -11,9 +11,9 @@ use conclave_proto::DrillVerdict;
 use conclave_proto::v1::StatusResponse;
 
 use super::changes::ChangeRow;
-use super::html::{Chapter, KEYS_LEFT_OUT, ROWS_MAX, title};
+use super::html::{Chapter, ROWS_MAX, title};
 use super::log::LogEvidence;
-use crate::access::{Model, who_can};
+use crate::access::Model;
 use crate::health::restart_readiness;
 use crate::html::WARNING;
 use crate::inventory::Inventory;
@@ -24,7 +24,7 @@ use crate::usage::{UsageFilter, baseline_start_ms, unusual_use};
 
 /// The inputs of a report.
 pub struct Evidence<'a> {
-    /// With the keys of the inventory.
+    /// With at least the keys of a `KeySelection` over the inventory.
     pub model: &'a Model,
     /// The keys at the time of the report.
     pub inventory: &'a Inventory,
@@ -145,50 +145,12 @@ impl Evidence<'_> {
             .with_notes(&["The report names a key by its present alias, and adds the aliases that the key has lost."]);
         let summary =
             format!("keys: {}, with automatic rotation: {rotating}", keys.len() + unreadable.len());
-        Chapter {
-            title: title::KEYS,
-            summary,
-            command: "key inventory",
-            tables: vec![self.inventory.to_table(), events],
+        let mut tables = vec![self.inventory.to_table(ROWS_MAX), events];
+        if keys.len() > ROWS_MAX {
+            "The first keys by name".clone_into(&mut tables[0].title);
+            tables.insert(0, self.inventory.to_overview());
         }
-    }
-
-    /// Keys with the same answer share a table.
-    fn rights(&self) -> Chapter {
-        let mut tables: Vec<Table> = Vec::new();
-        let (mut shown, mut rows) = (0, 0);
-        for key in self.inventory.keys.iter().filter_map(|key| self.model.keys.get(&key.arn)) {
-            if shown >= ROWS_MAX || rows >= ROWS_MAX {
-                break;
-            }
-            shown += 1;
-            let table = Table {
-                title: self.name(&key.metadata.arn),
-                ..who_can(self.model, key).to_table()
-            };
-            match tables.iter_mut().find(|it| it.rows == table.rows && it.notes == table.notes) {
-                Some(same) => same.title += &format!(", {}", table.title),
-                None => {
-                    rows += table.rows.len();
-                    tables.push(table);
-                }
-            }
-        }
-        if shown >= ROWS_MAX || rows >= ROWS_MAX {
-            let further = self.inventory.keys.iter().skip(shown).map(|key| [self.name(&key.arn)]);
-            tables.extend(
-                Some(Table::new(KEYS_LEFT_OUT, ["KEY"], further)).filter(|it| !it.rows.is_empty()),
-            );
-        }
-        let holders = self.model.principals.values().map(|it| {
-            [it.name.clone(), it.roles.join(", "), if it.has_mfa { "yes" } else { "no" }.to_owned()]
-        });
-        tables.push(Table::new("Principals", ["PRINCIPAL", "ROLES", "SECOND FACTOR"], holders).with_notes(&[
-            "Rights can change: CreateGrant and PutKeyPolicy let others use a key, and an operator gives roles.",
-        ]));
-        let all = self.inventory.keys.len() + self.inventory.unreadable.len();
-        let summary = format!("the present rights on {shown} of {all} keys");
-        Chapter { title: "Who can use the keys", summary, command: "key who-can KEY", tables }
+        Chapter { title: title::KEYS, summary, command: "key inventory", tables }
     }
 
     fn usage(&self) -> Chapter {
@@ -225,7 +187,9 @@ impl Evidence<'_> {
         let columns = ["KEY", "PRINCIPAL", "ACTION", "SUCCESS", "DENIED", "REFUSED", "REPEATS"];
         let scope = "Cryptographic operations in whole days (UTC). A request with two keys counts for both.";
         let tables = vec![
-            Table::new("By key", columns, by_key).with_notes(&[scope]).with_notes(&notes),
+            Table::of_first("By key", columns, by_key, ROWS_MAX)
+                .with_notes(&[scope])
+                .with_notes(&notes),
             Table::new("By day", ["DAY", "SUCCESS", "DENIED", "REFUSED", "REPEATS"], by_day),
         ];
         let [success, denied, refused, repeats] = total;
@@ -249,7 +213,7 @@ impl Evidence<'_> {
     }
 
     fn unused(&self) -> Chapter {
-        let items = find_unused(self.model, self.inventory, &self.log.usage, self.log.since_ms);
+        let mut items = find_unused(self.model, self.inventory, &self.log.usage, self.log.since_ms);
         let keys = items.iter().filter(|item| item.kind == "key").count();
         let young = TooYoung::count(self.model, self.inventory, self.log.since_ms);
         let summary = format!(
@@ -257,7 +221,14 @@ impl Evidence<'_> {
             items.len() - keys,
             young.total()
         );
-        let tables = vec![UnusedItem::to_table(&items, young).with_notes(&self.gaps())];
+        let rows_left_out = items.len().saturating_sub(ROWS_MAX);
+        if rows_left_out > 0 {
+            // Keys and grants must not crowd out the roles and the trusts.
+            items.sort_by_key(|item| (item.kind == "key", item.kind == "grant"));
+            items.truncate(ROWS_MAX);
+        }
+        let table = Table { rows_left_out, ..UnusedItem::to_table(&items, young) };
+        let tables = vec![table.with_notes(&self.gaps())];
         Chapter { title: "Unused keys and rights", summary, command: "audit unused", tables }
     }
 
@@ -275,7 +246,7 @@ impl Evidence<'_> {
             &self.log.changes.custody,
         );
         let summary =
-            format!("ways outside: {}, changes: {}", outside.rows.len(), changes.rows.len());
+            format!("ways outside: {}, changes: {}", outside.rows.len(), changes.row_count());
         let tables = vec![outside.with_notes(&self.log.coverage.notes(0)), changes];
         Chapter { title: title::CUSTODY, summary, command: "audit list", tables }
     }
@@ -297,12 +268,13 @@ impl Evidence<'_> {
                 it.diff_text().to_owned(),
             ]
         });
-        let table = Table::new("", ["TIME", "OF", "POLICY", "PRINCIPAL", "DIFF"], rows);
+        let table =
+            Table::of_first("", ["TIME", "OF", "POLICY", "PRINCIPAL", "DIFF"], rows, ROWS_MAX);
         let rights = self.change_table("Every change of rights", &self.log.changes.rights).with_notes(&[
             "The chapter Keys has the first tags and the alias of a new key. An offline CA issues certificates without an entry.",
         ]);
         let summary =
-            format!("policies: {}, changes of rights: {}", changes.len(), rights.rows.len());
+            format!("policies: {}, changes of rights: {}", changes.len(), rights.row_count());
         Chapter {
             title: title::CHANGES,
             summary,
@@ -457,11 +429,12 @@ impl Evidence<'_> {
 
     /// The first alias of a key, or else its id, with the aliases that the key has lost. Another
     /// resource, and a key of another account, keeps its name.
-    fn name(&self, arn: &str) -> String {
+    pub(super) fn name(&self, arn: &str) -> String {
         if !self.model.owns(arn) {
             return arn.to_owned();
         }
         let alias = self.model.keys.get(arn).and_then(|key| key.metadata.aliases.first());
+        let alias = alias.or_else(|| self.inventory.find(arn)?.aliases.first());
         let name = alias.map_or(key_id(arn), String::as_str);
         match self.log.aliases.former_aliases_of(key_id(arn)).as_slice() {
             [] => name.to_owned(),

@@ -1,7 +1,7 @@
 //! The report for an auditor, over the entries of the real engine and over scripted entries.
 
-use conclave_analysis::access::Model;
-use conclave_analysis::evidence::{Concern, Evidence, Finding, LogEvidence, render};
+use conclave_analysis::access::{self, Model};
+use conclave_analysis::evidence::{Concern, Evidence, Finding, KeySelection, LogEvidence, render};
 use conclave_analysis::inventory::{Inventory, InventoryKey};
 use conclave_audit::residency::Verdict;
 use conclave_audit::{Checkpoint, Head, Origin, Report, VerifierKey};
@@ -301,4 +301,51 @@ fn the_notes_count_every_change_that_is_left_out() {
     let page = render_page(&(0..2_015).map(tag).collect::<Vec<_>>());
     assert_eq!(page.matches("Left out: 1 of TagResource").count(), 10);
     assert!(page.contains("Left out: 5 of other changes."));
+}
+
+#[test]
+fn a_report_on_many_keys_counts_them_all_and_keeps_a_deletion() {
+    let model = read_model(&TestDomain::default());
+    let arns: Vec<_> = (0..2_500).map(|number| key_arn(&format!("k{number}"))).collect();
+    let mut entries = vec![event(2, "ScheduleKeyDeletion", &[&arns[0]], &[])];
+    entries.extend(arns.iter().map(|arn| event(2, "CreateKey", &[arn], &[])));
+    let mut inputs = Inputs::new(&model, &entries);
+    inputs
+        .inventory
+        .keys
+        .extend(arns.into_iter().map(|arn| InventoryKey { arn, ..Default::default() }));
+    inputs.inventory.keys[0].aliases.push("alias/old".to_owned());
+    inputs.inventory.sort();
+    let evidence = inputs.evidence();
+    let chapters = evidence.chapters();
+    let [kinds, keys, events] = &chapters[1].tables[..] else { panic!("expected three tables") };
+    assert_eq!(kinds.rows[0][2], "2500");
+    assert_eq!([keys.rows.len(), keys.row_count()], [2_000, 2_500]);
+    assert_eq!(events.rows[1_999][1..3], ["alias/old", "ScheduleKeyDeletion"]);
+    let page = render("local", &Finding::to_table(&[]), &evidence.scope(), &chapters);
+    for text in ["shows 2000 of 2500 rows", "501 of CreateKey by alice", "key inventory --csv"] {
+        assert!(page.contains(text), "{text}");
+    }
+}
+
+#[test]
+fn a_selection_keeps_the_first_keys_by_name_and_those_with_grants() {
+    let model = read_model(&TestDomain::default());
+    let text = conclave_kms::access::default_key_policy(&model.domain);
+    let policy = conclave_policy::Policy::parse(&text, conclave_policy::PolicyKind::Key);
+    let policy = std::sync::Arc::new(policy.unwrap());
+    let mut selection = KeySelection::default();
+    for number in (0..2_010).rev() {
+        let name = format!("{number:04}");
+        let key = access::Key {
+            metadata: v1::KeyMetadata { arn: name.clone(), ..Default::default() },
+            policy_text: text.clone(),
+            policy: policy.clone(),
+            grants: Vec::from_iter((number == 2_005).then(v1::GrantListEntry::default)),
+            knows_grants: true,
+            rotation_days: None,
+        };
+        selection.add(&name, key);
+    }
+    assert_eq!(Vec::from_iter(selection.finish().into_keys().skip(1_999)), ["1999", "2005"]);
 }

@@ -9,18 +9,20 @@ use conclave_analysis::access::{Kinds, Manifest, Model};
 use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
 use conclave_input::time::now_ms;
-use conclave_kms::{access::deny_meaning, any_environment};
+use conclave_kms::{Action, access::deny_meaning, any_environment};
 use conclave_policy::{ConditionKey, Environment, Policy, PolicyKind, Warning};
-use conclave_proto::v1::{GetKeyPolicyRequest, ListKeysRequest, StatusRequest};
+use conclave_proto::v1::{GetKeyPolicyRequest, StatusRequest};
 use futures::{StreamExt, stream};
 
 use super::load::{load, name_further_accounts};
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, except, retry_throttled},
     error::InspectError,
+    key_pages::{KeyPages, ListedPolicy},
 };
 
-const KEYS_PER_PAGE: i32 = 1000;
+/// The keys of a review with a limit.
+const KEYS_MAX: usize = 1000;
 /// Concurrent reads share a commit of their audit entries.
 const CONCURRENT_READS: usize = 8;
 
@@ -44,7 +46,7 @@ pub struct ReviewedPolicy {
     pub warnings: Vec<Warning>,
 }
 
-/// Reviews the policies of all roles, and of the keys. `has_limit` ends the review after a page of keys.
+/// Reviews the policies of all roles, and of the keys. `has_limit` ends the review after 1,000 keys.
 pub async fn review(client: &Client, has_limit: bool) -> Result<Review, InspectError> {
     let mut model = load(client, Kinds::default(), &Manifest::default()).await?;
     name_further_accounts(client, &mut model).await?;
@@ -77,22 +79,34 @@ impl Review {
     ) -> Result<(), InspectError> {
         const NO_RIGHT: &str = "the key policies, which need kms:ListKeys and kms:GetKeyPolicy";
         // A call that is certain to be denied would only put a denial into the audit log.
-        let may_list = model.denial_of_caller("kms:ListKeys", "*").is_none();
+        if model.denial_of_caller("kms:ListKeys", "*").is_some() {
+            self.gaps.push(NO_RIGHT.to_owned());
+            return Ok(());
+        }
         let mut environment = model.environment();
-        let (mut next, mut unreadable) = (Some(String::new()), 0_u64);
-        while let Some(marker) = next {
-            let request = ListKeysRequest { limit: Some(KEYS_PER_PAGE), marker };
-            let page = match may_list {
-                false => None,
-                true => {
-                    let listed = retry_throttled(client, || client.list_keys(request.clone()));
-                    except(ACCESS_DENIED, listed.await)?
-                }
-            };
-            let Some(page) = page.map(|reply| reply.value) else {
+        let mut unreadable = 0_u64;
+        let keys_max = if has_limit { KEYS_MAX } else { usize::MAX };
+        let mut pages = KeyPages::new(&[Action::GetKeyPolicy], keys_max);
+        while pages.has_more() {
+            let Some(page) = except(ACCESS_DENIED, pages.read_next(client).await)? else {
                 self.gaps.push(NO_RIGHT.to_owned());
                 break;
             };
+            let Some(page) = page else {
+                self.gaps.push(format!("the key policies after the first {KEYS_MAX} keys"));
+                break;
+            };
+            if !page.details.is_empty() {
+                let policies = ListedPolicy::parse_all(page.policies)?;
+                for (key, details) in page.keys.into_iter().zip(&page.details) {
+                    environment.key_arn = Some(key.key_arn.clone());
+                    match ListedPolicy::find(&policies, details)? {
+                        Some(listed) => self.add(key.key_arn, &listed.policy, &environment),
+                        None => unreadable += 1,
+                    }
+                }
+                continue;
+            }
             let mut arns: Vec<_> = page.keys.into_iter().map(|key| key.key_arn).collect();
             let listed = arns.len();
             arns.retain(|arn| model.denial_of_caller("kms:GetKeyPolicy", arn).is_none());
@@ -108,11 +122,6 @@ impl Review {
                     Some(None) => {} // The key was destroyed meanwhile.
                     None => unreadable += 1,
                 }
-            }
-            next = page.next_marker;
-            if has_limit && next.is_some() {
-                self.gaps.push(format!("the key policies after the first {KEYS_PER_PAGE} keys"));
-                break;
             }
         }
         if unreadable > 0 {

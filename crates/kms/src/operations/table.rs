@@ -175,7 +175,7 @@ macro_rules! operation_table {
             kms CreateKey: write(keys::CreateKey::parse), scope Account, roles [KeyAdministrator], costly;
             kms DescribeKey: read(keys::DescribeKey::parse),
                 scope Shared, roles [KeyAdministrator, KeyImporter, KeyUser, Auditor];
-            kms ListKeys: list(keys::ListKeys::parse), scope Account, roles [KeyAdministrator, KeyUser, Auditor];
+            kms ListKeys: list(search::ListKeys::parse), scope Account, roles [KeyAdministrator, KeyUser, Auditor];
             /// Policies know this action as ListKeys, so it needs no feature level.
             kms SearchKeys: list(search::SearchKeys::parse), scope Account, roles [KeyAdministrator, KeyUser, Auditor];
             kms EnableKey: write(keys::EnableKey::parse), scope Account, roles [KeyAdministrator];

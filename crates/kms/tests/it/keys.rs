@@ -280,7 +280,9 @@ fn keys_are_listed_page_by_page_and_guarded_only_by_the_caller() {
     let (mut listed, mut marker) = (Vec::new(), String::new());
     loop {
         let caller = service.caller("aud");
-        let request = v1::ListKeysRequest { limit: Some(2), marker }.try_into().unwrap();
+        let request = v1::ListKeysRequest { limit: Some(2), marker, ..Default::default() }
+            .try_into()
+            .unwrap();
         let plan = service.decide(&caller, &request);
         assert_eq!(plan.body.guards.len(), 2, "the caller and the settings");
         let result = service.commit(&caller, &request, plan);

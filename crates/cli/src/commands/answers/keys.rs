@@ -16,6 +16,7 @@ use crate::{
     commands::status::current_status,
     error::CliError,
     key_arg::KeyArg,
+    output::{Format, WithList},
 };
 
 #[derive(Debug, Args)]
@@ -46,10 +47,16 @@ pub(crate) async fn who_can(app: &App, args: WhoCanArgs) -> Result<(), CliError>
 pub(crate) async fn inventory(app: &App, format: &CsvArg) -> Result<(), CliError> {
     format.check(app)?;
     let (inventory, _) = read_keys(app, &app.client_without_request_id()?, None).await?;
-    let mut json = json!(inventory);
-    json["complete"] = json!(inventory.unreadable.is_empty());
-    let json = Scope::of_records(app).await?.state(app, json);
-    format.show(app, json, &inventory.to_table())
+    let json = json!({
+        "keys": [],
+        "unreadable": inventory.unreadable,
+        "regions": inventory.regions,
+        "complete": inventory.unreadable.is_empty(),
+    });
+    let object = Scope::of_records(app).await?.state(app, json);
+    let json = WithList { object, field: "keys", items: &inventory.keys };
+    let rows_max = if app.output() == Format::Json { 0 } else { usize::MAX };
+    format.show_list(app, json, &inventory.to_table(rows_max))
 }
 
 /// Reads the settings, the roles, the principals and the open enrolment tokens.
@@ -65,6 +72,6 @@ pub(crate) async fn read_keys(
 ) -> Result<(Inventory, StatusResponse), CliError> {
     let status = current_status(app, client).await?;
     let mut progress = Progress::start();
-    let show = |done, total| progress.update(|| format!("{done} of {total} keys read"));
+    let show = |done| progress.update(|| format!("{done} keys read"));
     Ok((read_inventory(client, &status, model, show).await?, status))
 }

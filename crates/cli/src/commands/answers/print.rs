@@ -1,13 +1,16 @@
 //! Prints an answer as a table, as JSON or as CSV. Every form has the notes on the answer's limits.
 
+use std::io::{self, Write};
+
 use clap::Args;
 use conclave_analysis::table::Table;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
     error::CliError,
-    output::{Format, or_dash, printable, table},
+    output::{Format, TABLE_ROWS_MAX, WithList, or_dash, printable, table, write_long_table},
 };
 
 #[derive(Debug, Args)]
@@ -28,15 +31,20 @@ impl CsvArg {
         }
     }
 
-    pub(super) fn show(&self, app: &App, json: Value, answer: &Table) -> Result<(), CliError> {
-        self.show_with_text(app, json, answer, || {
-            let mut text = table([], []);
-            text.set_header(&answer.columns);
-            for row in &answer.rows {
-                text.add_row(row.iter().map(|cell| or_dash(&printable(cell))));
-            }
-            if answer.rows.is_empty() { "none\n".to_owned() } else { text.trim_fmt() + "\n" }
-        })
+    pub(super) fn show(&self, app: &App, mut json: Value, answer: &Table) -> Result<(), CliError> {
+        json["notes"] = json!(answer.notes);
+        self.print(app, &json, answer, |out| write_rows(out, answer))
+    }
+
+    /// Like [`Self::show`], for an answer with an item for each key.
+    pub(super) fn show_list<T: Serialize>(
+        &self,
+        app: &App,
+        mut json: WithList<'_, T>,
+        answer: &Table,
+    ) -> Result<(), CliError> {
+        json.object["notes"] = json!(answer.notes);
+        self.print(app, &json, answer, |out| write_rows(out, answer))
     }
 
     /// Like [`Self::show`], with another form for people.
@@ -48,15 +56,43 @@ impl CsvArg {
         text: impl FnOnce() -> String,
     ) -> Result<(), CliError> {
         json["notes"] = json!(answer.notes);
+        self.print(app, &json, answer, |out| write!(out, "{}", text()))
+    }
+
+    fn print(
+        &self,
+        app: &App,
+        json: &impl Serialize,
+        answer: &Table,
+        write_text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<(), CliError> {
         let notes: String =
             answer.notes.iter().map(|it| format!("note: {}\n", printable(it))).collect();
-        app.show(&json, |out| match self.csv {
+        app.show(json, |out| match self.csv {
             true => write!(out, "{}", answer.to_csv()),
-            false => write!(out, "{}{notes}", text()),
+            false => {
+                write_text(out)?;
+                write!(out, "{notes}")
+            }
         })?;
         if self.csv && !notes.is_empty() {
             app.print_note(notes.trim_end());
         }
         Ok(())
     }
+}
+
+fn write_rows(out: &mut dyn Write, answer: &Table) -> io::Result<()> {
+    if answer.rows.is_empty() {
+        return writeln!(out, "none");
+    }
+    if answer.rows.len() > TABLE_ROWS_MAX {
+        return write_long_table(out, &answer.columns, &answer.rows);
+    }
+    let mut text = table([], []);
+    text.set_header(&answer.columns);
+    for row in &answer.rows {
+        text.add_row(row.iter().map(|cell| or_dash(&printable(cell))));
+    }
+    writeln!(out, "{}", text.trim_fmt())
 }

@@ -25,6 +25,7 @@ use crate::{
     error::CliError,
     files::{PUBLIC, write_output},
     key_arg::OptionalKeyArg,
+    output::WithList,
     time::{PastTime, now_ms},
 };
 
@@ -117,11 +118,11 @@ pub(crate) async fn unused(app: &App, args: &UnusedArgs) -> Result<(), CliError>
     let items = find_unused(&model, &inventory, &usage, since_ms);
     let gaps = [coverage.notes(since_ms), inventory.notes()].concat();
     let young = TooYoung::count(&model, &inventory, since_ms);
-    let json = json!({ "since_ms": since_ms, "unused": items, "too_young": young, "complete": gaps.is_empty() });
-    let json = Scope::of_records(app).await?.state(app, json);
-    args.format.show(
+    let json = json!({ "since_ms": since_ms, "unused": [], "too_young": young, "complete": gaps.is_empty() });
+    let object = Scope::of_records(app).await?.state(app, json);
+    args.format.show_list(
         app,
-        json,
+        WithList { object, field: "unused", items: &items },
         &UnusedItem::to_table(&items, young).with_notes(&gaps).with_notes(source.note().as_slice()),
     )
 }

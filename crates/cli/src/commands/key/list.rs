@@ -1,15 +1,16 @@
-//! `conclave key list`. As in AWS KMS, ListKeys returns only ids, so the details of each key need
-//! a DescribeKey call. An order or a filter uses SearchKeys instead.
+//! `conclave key list`: pages of ListKeys, or of SearchKeys for an order or a filter.
 
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 
 use clap::Args;
 use conclave_analysis::Copies;
 use conclave_analysis::inventory::with_stored_keys;
 use conclave_analysis::key_query::{KeyQuery, describe_omissions};
 use conclave_client::Client;
-use conclave_inspect::{calls::describe_keys, first_items};
-use conclave_proto::v1::{FoundKey, KeyListEntry, KeyMetadata, ListKeysRequest};
+use conclave_inspect::{KeyPages, calls::describe_keys, first_items};
+use conclave_kms::Action;
+use conclave_proto::v1::{FoundKey, KeyListEntry, KeyMetadata, ListKeysRequest, ListKeysResponse};
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::search::{SearchArgs, read_pages};
@@ -17,7 +18,10 @@ use crate::commands::scope::Scope;
 use crate::{
     app::{App, progress::Progress},
     error::CliError,
-    output::{Format, or_dash, stdout_for_json, table},
+    output::{
+        Format, TABLE_ROWS_MAX, WithList, or_dash, printable, stdout_for_json, table,
+        write_long_table,
+    },
     time::utc,
 };
 
@@ -27,42 +31,67 @@ const PAGE_MAX: i32 = 1000;
 const CONCURRENT_CALLS: usize = 16;
 /// Stands for a value that the caller may not read.
 const DENIED: &str = "AccessDenied";
+const ID_COLUMNS: &[&str] = &["KEY ID", "ARN"];
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
     /// The maximum number of keys; all keys by default.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Show only ids and ARNs. Saves one call and one audit entry per key.
+    /// Show only ids and ARNs. Faster with many keys.
     #[arg(long)]
     ids_only: bool,
     #[command(flatten)]
     search: SearchArgs,
 }
 
+/// A key in the form of the output, which takes much less memory than its metadata.
+#[derive(serde::Serialize)]
+#[serde(untagged)]
+enum ShownKey {
+    Json(Box<RawValue>),
+    Row(Vec<String>),
+}
+
+impl ShownKey {
+    fn of_ids(format: Format, key_id: &str, arn: &str) -> Self {
+        match format {
+            Format::Json => Self::of_json(&json!({ "key_id": key_id, "arn": arn })),
+            Format::Table => Self::Row(vec![key_id.to_owned(), arn.to_owned()]),
+        }
+    }
+
+    fn of_json(json: &Value) -> Self {
+        Self::Json(to_raw_value(json).expect("a value is valid JSON"))
+    }
+
+    fn into_row(self) -> Option<Vec<String>> {
+        match self {
+            Self::Row(row) => Some(row),
+            Self::Json(_) => None,
+        }
+    }
+}
+
 pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(), CliError> {
     if let Some(query) = args.search.query() {
         return run_search(app, args, &query).await;
     }
-    let (keys, read_index) = app.wait("listing", list_ids(client, args.limit)).await?;
     if args.ids_only {
-        let listed: Vec<Value> =
-            keys.iter().map(|key| json!({ "key_id": key.key_id, "arn": key.key_arn })).collect();
-        return Scope::of_records(app).await?.show(
-            app,
-            json!({ "keys": listed, "read_index": read_index }),
-            |out| {
-                let rows = keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
-                writeln!(out, "{}", table(["KEY ID", "ARN"], rows))
-            },
-        );
+        let (keys, read_index) = app.wait("listing", list_ids(client, args.limit)).await?;
+        let keys =
+            keys.into_iter().map(|it| ShownKey::of_ids(app.output(), &it.key_id, &it.key_arn));
+        let json = json!({ "keys": [], "read_index": read_index });
+        return show_keys(app, keys.collect(), json, ID_COLUMNS, "").await;
     }
     let client = app.client_without_request_id()?;
+    let mut pages = KeyPages::new(&[Action::DescribeKey], count_max(args.limit));
+    let first = app.wait("listing", pages.read_next(&client)).await?;
     let scope = Scope::of_records(app).await?.state_in_parts(app);
     match app.output() {
-        Format::Table => print_table(app, &client, &keys).await,
+        Format::Table => print_table(app, &client, first, pages).await,
         Format::Json => {
-            match stream_json(&client, &keys, read_index, &scope, stdout_for_json()).await {
+            match stream_json(&client, first, pages, &scope, stdout_for_json()).await {
                 // A reader such as `head` has read enough.
                 Err(CliError::Stdout(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
                 result => result,
@@ -73,30 +102,60 @@ pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(
 
 async fn run_search(app: &App, args: &ListArgs, query: &KeyQuery) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
-    let found = app.wait("searching", read_pages(&client, query, count_max(args.limit))).await?;
+    let keep = |key: &FoundKey| match app.output() {
+        format if args.ids_only => ShownKey::of_ids(format, &key.key_id, &key.key_arn),
+        Format::Json => ShownKey::of_json(&found_json(key)),
+        Format::Table => ShownKey::Row(found_row(key).into()),
+    };
+    let reading = read_pages(&client, query, count_max(args.limit), keep);
+    let (keys, found) = app.wait("searching", reading).await?;
     for sentence in describe_omissions(&found) {
         app.print_warning(&sentence);
     }
-    let key_json = |key: &FoundKey| match args.ids_only {
-        true => json!({ "key_id": key.key_id, "arn": key.key_arn }),
-        false => found_json(key),
-    };
     let json = json!({
-        "keys": found.keys.iter().map(key_json).collect::<Value>(),
+        "keys": [],
         "total": found.total,
         "unsearched": found.unsearched,
         "aliases_hidden": found.aliases_hidden,
         "read_index": found.read_index,
     });
-    Scope::of_records(app).await?.show(app, json, |out| {
-        if args.ids_only {
-            let rows = found.keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
-            return writeln!(out, "{}", table(["KEY ID", "ARN"], rows));
-        }
-        let header = ["KEY ID", "ALIASES", "STATE", "CREATED", "LAST USE", "DESCRIPTION"];
-        writeln!(out, "{}", table(header, found.keys.iter().map(found_row)))?;
-        writeln!(out, "{} of {} shown", found.keys.len(), found.total)
+    if args.ids_only {
+        return show_keys(app, keys, json, ID_COLUMNS, "").await;
+    }
+    let header = ["KEY ID", "ALIASES", "STATE", "CREATED", "LAST USE", "DESCRIPTION"];
+    let footer = format!("{} of {} shown\n", keys.len(), found.total);
+    show_keys(app, keys, json, &header, &footer).await
+}
+
+/// Prints the keys in the field `keys` of `json`, or as a table.
+async fn show_keys(
+    app: &App,
+    keys: Vec<ShownKey>,
+    json: Value,
+    header: &[&str],
+    footer: &str,
+) -> Result<(), CliError> {
+    let object = Scope::of_records(app).await?.state(app, json);
+    if app.output() == Format::Json {
+        return app.show(&WithList { object, field: "keys", items: &keys }, |_| Ok(()));
+    }
+    let rows: Vec<_> = keys.into_iter().filter_map(ShownKey::into_row).collect();
+    app.show(&(), |out| {
+        write_rows(out, header, &rows)?;
+        write!(out, "{footer}")
     })
+}
+
+fn write_rows(out: &mut dyn Write, header: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
+    if rows.len() > TABLE_ROWS_MAX {
+        return write_long_table(out, header, rows);
+    }
+    let mut text = table([], []);
+    text.set_header(header);
+    for row in rows {
+        text.add_row(row.iter().map(|cell| printable(cell)));
+    }
+    writeln!(out, "{text}")
 }
 
 fn found_row(key: &FoundKey) -> [String; 6] {
@@ -139,45 +198,54 @@ fn count_max(limit: Option<u64>) -> usize {
 /// Prints each page at once. After a failure, the output is no complete JSON value.
 async fn stream_json(
     client: &Client,
-    keys: &[KeyListEntry],
-    read_index: u64,
+    mut next: Option<ListKeysResponse>,
+    mut pages: KeyPages,
     scope: &str,
     mut out: impl Write,
 ) -> Result<(), CliError> {
     let mut text = r#"{"keys":["#.to_owned();
     let mut separator = "";
-    for page in keys.chunks(PAGE_MAX as usize) {
+    let mut read_index = 0;
+    while let Some(page) = next {
+        read_index = page.read_index;
         for key in describe_all(client, page).await? {
             text += std::mem::replace(&mut separator, ",");
             text += &to_json(&key).to_string();
         }
         out.write_all(std::mem::take(&mut text).as_bytes()).map_err(CliError::Stdout)?;
+        next = pages.read_next(client).await?;
     }
     writeln!(out, r#"{text}],"read_index":{read_index}{scope}}}"#).map_err(CliError::Stdout)
 }
 
 /// The columns depend on every key, so the table keeps its rows, and shows the progress.
-async fn print_table(app: &App, client: &Client, keys: &[KeyListEntry]) -> Result<(), CliError> {
-    let (mut rows, mut has_copies) = (Vec::new(), false);
+async fn print_table(
+    app: &App,
+    client: &Client,
+    mut next: Option<ListKeysResponse>,
+    mut pages: KeyPages,
+) -> Result<(), CliError> {
+    const COPIES_COLUMN: usize = 3;
+    let mut rows: Vec<Vec<String>> = Vec::new();
+    let mut has_copies = false;
     let mut progress = Progress::start();
-    for page in keys.chunks(PAGE_MAX as usize) {
+    while let Some(page) = next {
         for key in describe_all(client, page).await? {
             has_copies |= Copies::of(&key).is_some_and(Copies::is_replicated);
-            rows.push(to_row(&key));
+            rows.push(to_row(&key).into());
         }
-        progress.update(|| format!("described {} of {} keys", rows.len(), keys.len()));
+        progress.update(|| format!("described {} keys", rows.len()));
+        next = pages.read_next(client).await?;
     }
     drop(progress);
-    let header = ["KEY ID", "ALIASES", "STATE", "COPIES", "DESCRIPTION"];
-    let table = match has_copies {
-        true => table(header, rows),
-        false => table(without_copies(header), rows.into_iter().map(without_copies)),
-    };
-    app.show(&(), |out| writeln!(out, "{table}"))
-}
-
-fn without_copies<T>([id, aliases, state, _, description]: [T; 5]) -> [T; 4] {
-    [id, aliases, state, description]
+    let mut header = vec!["KEY ID", "ALIASES", "STATE", "COPIES", "DESCRIPTION"];
+    if !has_copies {
+        header.remove(COPIES_COLUMN);
+        for row in &mut rows {
+            row.remove(COPIES_COLUMN);
+        }
+    }
+    app.show(&(), |out| write_rows(out, &header, &rows))
 }
 
 /// Returns the keys of all pages, and the Raft log index at which the last page was read.
@@ -192,12 +260,18 @@ pub(super) async fn list_ids(
     Ok((keys.items, keys.read_index))
 }
 
+/// Only the page of an older node needs further calls.
 async fn describe_all(
     client: &Client,
-    keys: &[KeyListEntry],
+    page: ListKeysResponse,
 ) -> Result<Vec<KeyMetadata>, CliError> {
-    let if_denied = keys.iter().map(|key| undescribed(&key.key_id, &key.key_arn));
-    Ok(describe_keys(client, if_denied.collect(), CONCURRENT_CALLS).await?)
+    let if_denied: Vec<_> =
+        page.keys.iter().map(|key| undescribed(&key.key_id, &key.key_arn)).collect();
+    if page.details.is_empty() {
+        return Ok(describe_keys(client, if_denied, CONCURRENT_CALLS).await?);
+    }
+    let keys = page.details.into_iter().zip(if_denied);
+    Ok(keys.map(|(details, stand_in)| details.key_metadata.unwrap_or(stand_in)).collect())
 }
 
 fn to_row(key: &KeyMetadata) -> [String; 5] {

@@ -4,22 +4,23 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use conclave_analysis::key_query::{KeyQuery, KeySort};
 use conclave_client::Client;
-use conclave_inspect::calls::search_keys;
+use conclave_inspect::calls::{except, search_keys};
 use conclave_kms::params::SEARCHED_STATES;
-use conclave_proto::v1::{SearchKeysRequest, SearchKeysResponse};
+use conclave_proto::Exception;
+use conclave_proto::v1::{FoundKey, SearchKeysRequest, SearchKeysResponse};
 
 use crate::error::CliError;
 use crate::time::{DAY, count_of, now_ms};
 
 /// The largest page size that the service accepts.
 const PAGE_MAX: usize = 1000;
+/// The node examines all keys for each sorted page, so a longer listing is sorted here.
+const SORTED_BY_NODE_MAX: usize = 5 * PAGE_MAX;
 const DAYS_MAX: u64 = 36_500;
 
 #[derive(Debug, Args)]
 pub(super) struct SearchArgs {
     /// Sort by the first alias or by creation. With a filter, the default is alias.
-    ///
-    /// The node examines all keys for each thousand that it returns, so pass --limit if there are many.
     #[arg(long, value_parser = sort_parser())]
     sort: Option<KeySort>,
     /// Reverse the order.
@@ -58,23 +59,52 @@ impl SearchArgs {
     }
 }
 
-/// The first `keys_max` keys, with the counts of the last page.
-pub(super) async fn read_pages(
+/// What `keep` makes of the first `keys_max` keys, and the counts of the last sorted page.
+pub(super) async fn read_pages<T>(
     client: &Client,
     query: &KeyQuery,
     keys_max: usize,
-) -> Result<SearchKeysResponse, CliError> {
+    keep: impl Fn(&FoundKey) -> T,
+) -> Result<(Vec<T>, SearchKeysResponse), CliError> {
     let mut request = query.to_request(now_ms());
     let mut keys = Vec::new();
     loop {
-        let limit = i32::try_from((keys_max - keys.len()).min(PAGE_MAX)).ok();
-        let mut page = search_keys(client, SearchKeysRequest { limit, ..request.clone() }).await?;
-        keys.append(&mut page.keys);
+        request.limit = i32::try_from((keys_max - keys.len()).min(PAGE_MAX)).ok();
+        let mut page = search_keys(client, request.clone()).await?;
+        if request.marker.is_empty()
+            && keys_max.min(page.total as usize) > SORTED_BY_NODE_MAX
+            && let Some(mut all) = read_by_id(client, query, request.clone(), &keep).await?
+        {
+            page.total = u32::try_from(all.len()).unwrap_or(u32::MAX);
+            all.truncate(keys_max);
+            return Ok((all, page));
+        }
+        keys.extend(page.keys.iter().map(&keep));
         match page.next_marker.take() {
             Some(marker) if keys.len() < keys_max => request.marker = marker,
-            _ => return Ok(SearchKeysResponse { keys, ..page }),
+            _ => return Ok((keys, page)),
         }
     }
+}
+
+/// Reads all matches in one pass over the keys, and sorts them. Returns `None` for an older node.
+async fn read_by_id<T>(
+    client: &Client,
+    query: &KeyQuery,
+    sorted: SearchKeysRequest,
+    keep: &impl Fn(&FoundKey) -> T,
+) -> Result<Option<Vec<T>>, CliError> {
+    let mut ranked = Vec::new();
+    let mut next = Some(String::new());
+    while let Some(marker) = next {
+        let request = SearchKeysRequest { marker, sort: "id".to_owned(), ..sorted.clone() };
+        let page = except(Exception::Validation.name(), search_keys(client, request).await)?;
+        let Some(page) = page else { return Ok(None) };
+        ranked.extend(page.keys.iter().map(|key| (query.rank(key), keep(key))));
+        next = page.next_marker;
+    }
+    ranked.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(Some(ranked.into_iter().map(|(_, key)| key).collect()))
 }
 
 fn sort_parser() -> impl TypedValueParser<Value = KeySort> {

@@ -122,6 +122,7 @@ fn lists_follow_their_pages() {
             next_marker: (!second).then(|| "more".to_owned()),
             truncated: !second,
             read_index: 9,
+            ..Default::default()
         })
     });
     let ids = |json: Value| -> Vec<String> {

@@ -37,7 +37,9 @@ pub(in crate::api) async fn list(
     let further_named = named.len().saturating_sub(NAMED_KEYS_MAX);
     named.truncate(NAMED_KEYS_MAX);
     let mut arns = if marker.is_empty() { named.clone() } else { Vec::new() };
-    let listing = client.list_keys(ListKeysRequest { limit: Some(LISTED_KEYS), marker }).await;
+    let listing = client
+        .list_keys(ListKeysRequest { limit: Some(LISTED_KEYS), marker, ..Default::default() })
+        .await;
     let listing = except(ACCESS_DENIED, listing)?;
     let is_listed = listing.is_some();
     let page = listing.map(|reply| reply.value).unwrap_or_default();

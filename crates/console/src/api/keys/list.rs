@@ -109,7 +109,11 @@ async fn list_plainly(
     }
     let mut next = None;
     let keys = if request.search.is_empty() {
-        let listing = ListKeysRequest { limit: Some(KEYS_LISTED), marker: marker.to_owned() };
+        let listing = ListKeysRequest {
+            limit: Some(KEYS_LISTED),
+            marker: marker.to_owned(),
+            ..Default::default()
+        };
         let page = client.list_keys(listing).await?.value;
         next = page.next_marker.map(|marker| format!("{PLAIN_MARKER}{marker}"));
         let ids = page.keys.into_iter().map(|key| key.key_id);

@@ -1,4 +1,4 @@
-//! Which details of its account's keys a caller may read, for one turn of a search.
+//! Which details of its account's keys a caller may read, for one turn of a search or a listing.
 //!
 //! Each answer equals the decision of the detail's own operation, called with the key's id and
 //! without approvals. The inputs come from the key's outline, so most answers need no decryption.
@@ -13,7 +13,7 @@ use super::subject::Subject;
 use crate::engine::catalog::{Allowance, KeyOutline};
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::Facts;
+use crate::model::access::{BuiltInRole, Facts};
 use crate::model::action::Action;
 use crate::model::records::KeyPolicyRecord;
 use crate::model::refusal::Refusal;
@@ -22,19 +22,27 @@ use crate::model::refusal::Refusal;
 const EVALUATION_STEPS: usize = 250;
 
 /// A part of what is known about a key, with a right of its own.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum KeyDetail {
     Metadata,
     Tags,
     LastUse,
+    Policy,
+    Grants,
+    RotationStatus,
+    Rotations,
 }
 
 impl KeyDetail {
-    fn action(self) -> Action {
+    pub(crate) fn action(self) -> Action {
         match self {
             Self::Metadata => Action::DescribeKey,
             Self::Tags => Action::ListResourceTags,
             Self::LastUse => Action::GetKeyLastUsage,
+            Self::Policy => Action::GetKeyPolicy,
+            Self::Grants => Action::ListGrants,
+            Self::RotationStatus => Action::GetKeyRotationStatus,
+            Self::Rotations => Action::ListKeyRotations,
         }
     }
 }
@@ -45,6 +53,8 @@ type PolicyCase = (KeyDetail, Option<[u8; 32]>);
 pub(crate) struct DetailRights {
     subject: Subject,
     default_policy: Arc<KeyPolicyRecord>,
+    /// Whether k operators have lent the caller the role that repairs key policies.
+    repairs_policies: bool,
     /// The outcome for all keys with the same policy. `None` if it can differ between them.
     outcomes: BTreeMap<PolicyCase, Option<Outcome>>,
     /// As in AWS KMS, this right covers all aliases, and key policies have no say.
@@ -61,6 +71,7 @@ impl DetailRights {
         Ok(Self {
             may_list_aliases: is_allowed(txn, &subject, aliases)?,
             default_policy: txn.cache.default_key_policy(txn.domain),
+            repairs_policies: subject.has_from_operators(BuiltInRole::KeyAdministrator, txn.now_ms),
             outcomes: BTreeMap::new(),
             subject,
         })
@@ -94,13 +105,17 @@ impl DetailRights {
         }
     }
 
-    fn key_policy<'a>(&'a self, key: &'a KeyOutline) -> &'a Policy {
-        key.policy.as_ref().map_or(&self.default_policy.policy, |stored| &stored.policy)
+    fn key_policy<'a>(&'a self, detail: KeyDetail, key: &'a KeyOutline) -> &'a Policy {
+        let is_repair = self.repairs_policies && detail == KeyDetail::Policy;
+        key.policy
+            .as_ref()
+            .filter(|_| !is_repair)
+            .map_or(&self.default_policy.policy, |stored| &stored.policy)
     }
 
     fn depends_on_key(&self, detail: KeyDetail, key: &KeyOutline) -> bool {
         let action = detail.action().policy_name();
-        self.key_policy(key).depends_on_key(&action)
+        self.key_policy(detail, key).depends_on_key(&action)
             || self.subject.identity_policies().iter().any(|it| it.policy.depends_on_key(&action))
     }
 
@@ -113,7 +128,7 @@ impl DetailRights {
         allowance: &mut Allowance,
     ) -> Result<Outcome, DecideError> {
         let identity = self.subject.identity_policies();
-        let key_policy = self.key_policy(key);
+        let key_policy = self.key_policy(detail, key);
         let all = identity.iter().map(|owner| owner.policy).chain([key_policy]);
         let policies = Policies {
             mode: self.subject.settings.mode,

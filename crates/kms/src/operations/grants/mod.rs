@@ -13,5 +13,6 @@ mod revoke_grant;
 pub(crate) use create_grant::CreateGrant;
 pub(crate) use list_grants::ListGrants;
 pub(crate) use list_retirable_grants::ListRetirableGrants;
+pub(crate) use page::build_grant_page;
 pub(crate) use retire_grant::RetireGrant;
 pub(crate) use revoke_grant::RevokeGrant;

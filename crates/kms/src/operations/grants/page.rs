@@ -13,7 +13,7 @@ pub(super) const SCANNED_GRANTS_MAX: usize = 200;
 
 /// Builds a page of up to `limit` matching grants. `records` holds at most [`SCANNED_GRANTS_MAX`] +
 /// 1 ids. The extra id only shows that more grants follow. Their keys belong to `owner`.
-pub(super) fn build_grant_page(
+pub(crate) fn build_grant_page(
     txn: &TxnBuilder<'_>,
     owner: Account,
     records: &[RecordId],

@@ -26,23 +26,30 @@ impl Operation for GetKeyLastUsage {
 impl ReadOperation for GetKeyLastUsage {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
-        // The commit does not check that the last use is unchanged, since a busy key would always
-        // fail the check. The server waits for a ReadIndex before this operation instead.
-        let last = txn.reads.unguarded_last_use(key.id).map(|last| v1::KeyLastUsage {
-            operation: Action::from_use_number(last.operation)
-                .map_or("Unknown", Action::name)
-                .to_owned(),
-            timestamp_ms: last.time.0,
-            cloud_trail_event_id: last.audit_index.to_string(),
-        });
-        Ok(Response::GetKeyLastUsage(v1::GetKeyLastUsageResponse {
-            key_id: txn.key_arn(&key),
-            key_last_usage: last,
-            tracking_start_date_ms: txn
-                .reads
-                .uses_unknown_until_ms(key.created_ms)?
-                .unwrap_or(key.created_ms),
-            key_creation_date_ms: key.created_ms,
-        }))
+        Ok(Response::GetKeyLastUsage(describe_last_usage(txn, &key)?))
     }
+}
+
+pub(crate) fn describe_last_usage(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRecord,
+) -> Result<v1::GetKeyLastUsageResponse, DecideError> {
+    // The commit does not check that the last use is unchanged, since a busy key would always
+    // fail the check. The server waits for a ReadIndex before this operation instead.
+    let last = txn.reads.unguarded_last_use(key.id).map(|last| v1::KeyLastUsage {
+        operation: Action::from_use_number(last.operation)
+            .map_or("Unknown", Action::name)
+            .to_owned(),
+        timestamp_ms: last.time.0,
+        cloud_trail_event_id: last.audit_index.to_string(),
+    });
+    Ok(v1::GetKeyLastUsageResponse {
+        key_id: txn.key_arn(key),
+        key_last_usage: last,
+        tracking_start_date_ms: txn
+            .reads
+            .uses_unknown_until_ms(key.created_ms)?
+            .unwrap_or(key.created_ms),
+        key_creation_date_ms: key.created_ms,
+    })
 }

@@ -29,21 +29,27 @@ impl Operation for GetKeyRotationStatus {
 impl ReadOperation for GetKeyRotationStatus {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
-        // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
-        // after a cancellation.
-        let rotation = key.rotation.filter(|_| !key.state.is_scheduled_for_deletion());
-        // Only the rotation of a replicated key takes time.
-        let started = key.pending.as_ref().filter(|it| it.rotation == Some(Rotation::OnDemand));
-        let can_add_version = key.versions() < VERSIONS_MAX;
-        Ok(Response::GetKeyRotationStatus(v1::GetKeyRotationStatusResponse {
-            key_rotation_enabled: rotation.is_some(),
-            key_id: txn.key_arn(&key),
-            rotation_period_in_days: rotation
-                .map(|it| it.period_days.try_into().unwrap_or(i32::MAX)),
-            next_rotation_date_ms: rotation
-                .filter(|_| can_add_version)
-                .map(|rotation| rotation.next_ms),
-            on_demand_rotation_start_date_ms: started.map(|pending| pending.created_ms),
-        }))
+        Ok(Response::GetKeyRotationStatus(describe_rotation(txn, &key)))
+    }
+}
+
+pub(crate) fn describe_rotation(
+    txn: &TxnBuilder<'_>,
+    key: &KeyRecord,
+) -> v1::GetKeyRotationStatusResponse {
+    // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
+    // after a cancellation.
+    let rotation = key.rotation.filter(|_| !key.state.is_scheduled_for_deletion());
+    // Only the rotation of a replicated key takes time.
+    let started = key.pending.as_ref().filter(|it| it.rotation == Some(Rotation::OnDemand));
+    let can_add_version = key.versions() < VERSIONS_MAX;
+    v1::GetKeyRotationStatusResponse {
+        key_rotation_enabled: rotation.is_some(),
+        key_id: txn.key_arn(key),
+        rotation_period_in_days: rotation.map(|it| it.period_days.try_into().unwrap_or(i32::MAX)),
+        next_rotation_date_ms: rotation
+            .filter(|_| can_add_version)
+            .map(|rotation| rotation.next_ms),
+        on_demand_rotation_start_date_ms: started.map(|pending| pending.created_ms),
     }
 }

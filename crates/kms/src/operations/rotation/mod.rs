@@ -9,6 +9,6 @@ mod rotate_key_on_demand;
 
 pub(crate) use disable_key_rotation::DisableKeyRotation;
 pub(crate) use enable_key_rotation::EnableKeyRotation;
-pub(crate) use get_key_rotation_status::GetKeyRotationStatus;
+pub(crate) use get_key_rotation_status::{GetKeyRotationStatus, describe_rotation};
 pub(crate) use list_key_rotations::ListKeyRotations;
 pub(crate) use rotate_key_on_demand::RotateKeyOnDemand;

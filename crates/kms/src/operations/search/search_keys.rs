@@ -4,6 +4,8 @@
 //! then describes those keys. It takes as many turns as it needs, and the request keeps the progress
 //! in between. Each turn is authorized again, and only the last one has a transaction.
 //!
+//! In the order of the ids, it begins at the marker and stops once the page is full.
+//!
 //! Every key is judged by the records of some moment during the call. The caller's own rights are
 //! those of the commit: they have guards, and the search starts over when they change.
 
@@ -135,7 +137,11 @@ impl ReadOperation for SearchKeys {
             Ok(turn.rights.may_list_aliases)
         })?;
         // After a conflict, the next decision starts over.
-        let SearchProgress { next, last_described, page, .. } = std::mem::take(&mut *progress);
+        let SearchProgress { next, last_described, mut page, .. } = std::mem::take(&mut *progress);
+        if self.order.is_by_id() {
+            page.total = 0;
+            page.unsearched = 0;
+        }
         let last = last_described.filter(|_| !next.is_empty());
         Ok(Response::SearchKeys(v1::SearchKeysResponse {
             next_marker: last.map(|position| self.order.to_marker(&position)),
@@ -148,8 +154,10 @@ impl ReadOperation for SearchKeys {
 
 impl SearchTurn<'_, '_> {
     fn examine_keys(&mut self, progress: &mut SearchProgress) -> Result<(), Abort> {
+        let is_by_id = self.search.order.is_by_id();
+        let start = self.search.after.as_ref().filter(|_| is_by_id).map(|after| after.id);
         while !progress.has_examined_all {
-            let (batch, has_more) = self.list_keys(progress.last_examined);
+            let (batch, has_more) = self.list_keys(progress.last_examined.or(start));
             for record in batch {
                 if self.allowance.is_spent() {
                     return Err(Abort::NeedsTurn);
@@ -159,6 +167,10 @@ impl SearchTurn<'_, '_> {
                     self.examine(&key, progress)?;
                 }
                 progress.last_examined = Some(id);
+                if is_by_id && progress.next.len() > self.search.limit.get() {
+                    progress.has_examined_all = true;
+                    return Ok(());
+                }
             }
             progress.has_examined_all = !has_more;
         }
@@ -185,7 +197,9 @@ impl SearchTurn<'_, '_> {
             Candidate::Match { is_described: true } => {
                 search.order.position(key, self.rights.may_list_aliases)
             }
-            Candidate::Match { is_described: false } => Position::of_undescribed(key.id),
+            Candidate::Match { is_described: false } => {
+                search.order.position_of_undescribed(key.id)
+            }
             Candidate::Mismatch => return Ok(()),
             Candidate::Unsearched => {
                 progress.page.unsearched += 1;

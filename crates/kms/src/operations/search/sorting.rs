@@ -12,15 +12,18 @@ const MARKER_BYTES_MAX: usize = 1024;
 pub(super) enum SortField {
     Alias,
     Created,
+    /// The order of the records, so a page need not examine all keys.
+    Id,
 }
 
 impl AwsEnum for SortField {
-    const ALL: &[Self] = &[Self::Alias, Self::Created];
+    const ALL: &[Self] = &[Self::Alias, Self::Created, Self::Id];
 
     fn name(self) -> &'static str {
         match self {
             Self::Alias => "alias",
             Self::Created => "created",
+            Self::Id => "id",
         }
     }
 }
@@ -42,16 +45,9 @@ pub(super) struct Position {
 enum Rank {
     Ascending(Vec<u8>),
     Descending(Reverse<Vec<u8>>),
-    /// The key has no alias that the caller may read.
+    /// The key has no alias that the caller may read, or only its id counts.
     Unnamed,
     Undescribed,
-}
-
-impl Position {
-    /// The position of a key that the caller may not describe.
-    pub(super) fn of_undescribed(id: KeyId) -> Self {
-        Self { rank: Rank::Undescribed, id }
-    }
 }
 
 impl KeyOrder {
@@ -63,9 +59,19 @@ impl KeyOrder {
         Ok(Self { field, is_reversed })
     }
 
+    pub(super) fn is_by_id(self) -> bool {
+        self.field == SortField::Id
+    }
+
+    /// The position of a key that the caller may not describe.
+    pub(super) fn position_of_undescribed(self, id: KeyId) -> Position {
+        Position { rank: if self.is_by_id() { Rank::Unnamed } else { Rank::Undescribed }, id }
+    }
+
     /// The position of a key that the caller may describe.
     pub(super) fn position(self, key: &KeyOutline, may_list_aliases: bool) -> Position {
         let value = match self.field {
+            SortField::Id => None,
             SortField::Created => Some(key.created_ms.to_be_bytes().to_vec()),
             SortField::Alias => {
                 let first = key.aliases.first().filter(|_| may_list_aliases);

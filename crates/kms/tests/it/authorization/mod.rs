@@ -8,6 +8,7 @@ mod feature_level;
 mod grants;
 mod guards;
 pub(crate) mod identity;
+mod key_pages;
 mod mfa;
 mod policies;
 mod recipes;

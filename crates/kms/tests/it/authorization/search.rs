@@ -67,7 +67,7 @@ impl Service {
     }
 
     /// Creates keys with an alias each, without a copy of the store for each decision.
-    fn create_many(&mut self, count: usize) {
+    pub(super) fn create_many(&mut self, count: usize) {
         let store = self.store.clone();
         for number in 0..count {
             let request =
@@ -316,4 +316,25 @@ fn a_refresh_of_written_records_reads_only_their_keys() {
     refresh_written_keys(&service.ctx(&spy, &caller), &mut written);
     assert_eq!((spy.count_blobs(&[Kind::Key, Kind::Alias]), written.len()), (4, 0));
     assert_eq!(service.refresh(1), 2);
+}
+
+#[test]
+fn a_walk_by_id_examines_only_its_pages() {
+    let mut service = Service::new();
+    service.create_many(30);
+    let mut request = Search { limit: Some(4), ..sorted("id", false) };
+    assert_eq!(service.count_work(request.clone()), [1, 2 * 5 + 4]);
+    let listed: v1::ListKeysResponse =
+        service.call("aud", v1::ListKeysRequest::default()).response();
+    let expected: Vec<_> = listed.keys.into_iter().map(|key| key.key_id).collect();
+    let is_auditor = json!({ "StringEquals": { "aws:username": "aud" } });
+    service.must("ada", key_policy(&expected[3], "Deny", "kms:DescribeKey", is_auditor));
+    let mut found = Vec::new();
+    loop {
+        let page = service.search("aud", request.clone());
+        found.extend(page.keys.into_iter().map(|key| key.key_id));
+        let Some(marker) = page.next_marker else { break };
+        request.marker = marker;
+    }
+    assert_eq!(found, expected);
 }

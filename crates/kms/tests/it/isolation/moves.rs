@@ -247,7 +247,7 @@ impl Mover<'_> {
         let marker = self.pick_known(&self.known.markers).filter(|_| self.below(3) == 0);
         let marker = marker.unwrap_or_default();
         match self.below(10) {
-            0 => v1::ListKeysRequest { limit, marker }.try_into(),
+            0 => v1::ListKeysRequest { limit, marker, ..Default::default() }.try_into(),
             1 => v1::ListAliasesRequest { limit, marker, ..Default::default() }.try_into(),
             2 => v1::ListAliasesRequest { key_id: self.key(), ..Default::default() }.try_into(),
             3 => v1::ListGrantsRequest { key_id: self.key(), limit, marker, ..Default::default() }

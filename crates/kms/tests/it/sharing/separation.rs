@@ -20,6 +20,7 @@ fn equal_aliases_name_different_keys_and_listings_stay_within_the_account() {
         let listed: v1::ListKeysResponse = fetch(&mut service, key.administrator, list);
         assert_eq!([&listed.keys[0].key_arn], [&key.arn]);
         assert!(!listed.truncated);
+        assert_eq!(service.compare_page_with_single_calls(key.administrator), [key.arn.as_str()]);
 
         let mut request = v1::ListAliasesRequest { limit: Some(1), ..Default::default() };
         for remaining in [2, 1, 0] {

@@ -64,6 +64,17 @@ impl Reads<'_> {
         Ok(key)
     }
 
+    /// The text of a key policy that is stored in this view.
+    pub(crate) fn unguarded_policy_text(
+        &self,
+        key: KeyId,
+        allowance: &mut Allowance,
+    ) -> Result<String, DecideError> {
+        let id = key_policy_record_id(key);
+        let stored = record::KeyPolicy::decode(self.decrypt(id, allowance)?.expose());
+        Ok(stored.map_err(unusable(id))?.policy)
+    }
+
     pub(crate) fn unguarded_grant_count(&self, key: KeyId) -> usize {
         self.view.count(&grant_set(key)) as usize
     }
@@ -114,8 +125,7 @@ impl Reads<'_> {
         allowance: &mut Allowance,
     ) -> Result<Arc<SharedPolicy>, DecideError> {
         let id = key_policy_record_id(key);
-        let stored = record::KeyPolicy::decode(self.decrypt(id, allowance)?.expose());
-        let text = stored.map_err(unusable(id))?.policy;
+        let text = self.unguarded_policy_text(key, allowance)?;
         let digest = sha256(&[text.as_bytes()]);
         if let Some(known) = self.cache.catalog.read().policy(&digest) {
             return Ok(known);

@@ -1,11 +1,13 @@
-//! ListKeys: returns a page of the ids of the account's keys, after a ReadIndex.
+//! ListKeys: returns a page of the account's keys, with their details on request, after a ReadIndex.
 
+use super::detailed_page::DetailedPage;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
 pub(crate) struct ListKeys {
     limit: PageLimit,
     after: Option<KeyId>,
+    detailed: Option<DetailedPage>,
 }
 
 impl ListKeys {
@@ -14,7 +16,8 @@ impl ListKeys {
             "" => None,
             marker => Some(KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?),
         };
-        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after })
+        let detailed = DetailedPage::parse(&request.details)?;
+        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after, detailed })
     }
 }
 
@@ -28,11 +31,17 @@ impl Operation for ListKeys {
         if let Some(after) = self.after {
             audit.put("Marker", &after.to_string());
         }
+        if let Some(detailed) = &self.detailed {
+            detailed.describe(audit);
+        }
     }
 }
 
 impl ReadOperation for ListKeys {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        if let Some(detailed) = &self.detailed {
+            return detailed.read(txn, self.after, self.limit.get()).map(Response::ListKeys);
+        }
         let (page, truncated) = txn.reads.unguarded_page_of_keys(self.after, self.limit.get());
         let ids: Vec<_> = page.iter().map(|record| KeyId::new(*record.id())).collect();
         let entry = |id: &KeyId| v1::KeyListEntry {
@@ -44,6 +53,7 @@ impl ReadOperation for ListKeys {
             next_marker: ids.last().filter(|_| truncated).map(KeyId::to_string),
             truncated,
             read_index: txn.reads.read_index(),
+            ..Default::default()
         }))
     }
 }
