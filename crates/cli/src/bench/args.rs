@@ -31,6 +31,10 @@ pub(crate) struct BenchArgs {
     pub(crate) size: u16,
     #[command(flatten)]
     pub(crate) key: OptionalKeyArg,
+    /// Choose the key of each request at random among all keys of your account. A request for a key
+    /// that is disabled or of another kind counts as an error.
+    #[arg(long, conflicts_with_all = ["any_key", "batch"])]
+    pub(crate) all_keys: bool,
     /// Also measure the disk and an echo server. PROGRAM is the path of `conclave-echo`.
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) compare: Option<PathBuf>,

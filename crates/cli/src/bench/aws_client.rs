@@ -46,6 +46,10 @@ impl AwsClient {
         })
     }
 
+    pub(super) fn set_body(&mut self, body: Vec<u8>) {
+        self.body = body.into();
+    }
+
     /// Sends the request once. Reconnects if the previous connection has failed, or has an old
     /// certificate.
     pub(super) async fn call(&mut self) -> Result<(), String> {

@@ -5,6 +5,7 @@ mod aws_client;
 mod baseline;
 mod operation;
 mod report;
+mod spread;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use self::aws_client::AwsClient;
 pub(crate) use self::baseline::ECHO_PROGRAM;
 use self::operation::{BenchClient, BenchRequest, Operation};
 use self::report::Report;
+use self::spread::{Spread, SpreadClient};
 use crate::app::App;
 use crate::error::CliError;
 
@@ -34,7 +36,11 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
         return Err(CliError::Usage(problem.to_owned()));
     }
     let client = app.client()?;
-    let given_key = args.key.clone().name();
+    let spread = match args.all_keys {
+        true => Some(Arc::new(app.wait("listing", Spread::over_all_keys(app, args)).await?)),
+        false => None,
+    };
+    let given_key = args.key.clone().name().or_else(|| spread.as_deref().map(Spread::choose_key));
     let is_temporary_key = given_key.is_none();
     let key_id = match given_key {
         Some(key) => key,
@@ -59,6 +65,8 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
         }
         Ok(())
     };
+    let clients: Vec<_> =
+        clients.into_iter().map(|client| SpreadClient { client, spread: spread.clone() }).collect();
     let measurement = app.with_reloads(apply, conclave_load::measure(clients, duration)).await?;
     // The idle connections would disturb the baseline.
     drop(grpc_clients);

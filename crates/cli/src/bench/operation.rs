@@ -64,6 +64,11 @@ impl Operation {
         matches!(self, Self::Encrypt | Self::Decrypt | Self::ReEncrypt | Self::DataKey)
     }
 
+    /// Whether the request takes an existing key, and no ciphertext of that key.
+    pub(super) fn takes_any_key(self) -> bool {
+        !matches!(self, Self::Decrypt | Self::ReEncrypt | Self::CreateKey | Self::CreateRsa4096)
+    }
+
     fn signing_algorithm(self) -> &'static str {
         match self {
             Self::SignEd25519 => "ED25519_SHA_512",

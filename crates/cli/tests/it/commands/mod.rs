@@ -7,6 +7,7 @@ mod cli;
 mod client_examples;
 mod dev;
 mod inputs;
+mod key_pages;
 mod key_search;
 mod limits;
 mod quickstart;
