@@ -17,8 +17,8 @@
 //!
 //! `conclave_seal::keyring::rotation` explains why no new record uses an older key.
 //!
-//! Requests have priority: after each page, the leader pauses for several times the duration of the
-//! page. A request for a freshly re-encrypted record may conflict once, and then runs again.
+//! Requests have priority: after each step, the leader pauses for several times the duration of the
+//! step. A request for a freshly re-encrypted record may conflict once, and then runs again.
 //!
 //! After a key is retired, each node takes a snapshot and purges the older log, so no live state
 //! contains the key. A node that restarts in between may keep the wrapped key until the next
@@ -48,6 +48,8 @@ const PAUSE_FACTOR: u32 = 8;
 /// The bounds prevent a busy loop, and a long sleep after a single slow commit.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A step counts pages for this long, because a single page takes far less than [`PAUSE_MIN`].
+const COUNTING_STEP: Duration = Duration::from_millis(1);
 /// How often a snapshot is requested. Without a new snapshot, a retired key stays on this disk in
 /// wrapped form.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -121,8 +123,11 @@ async fn step(
             Ok(NextDelay::Proportional)
         }
         ReencryptionPhase::Counting(scan) => {
-            let page = read_page(hosted, scan)?;
-            scan.advance(&page);
+            let began = Instant::now();
+            while !scan.is_finished() && began.elapsed() < COUNTING_STEP {
+                let page = read_page(hosted, scan)?;
+                scan.advance(&page);
+            }
             if scan.is_finished() {
                 hosted.reencryption.set(scan.newest(), scan.stale());
                 info!(
