@@ -11,7 +11,7 @@ use conclave_crypto::Key;
 use conclave_proto::seal::SignedApproval;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use tokio::sync::{Mutex, RwLock, watch};
+use tokio::sync::{Mutex, Notify, RwLock, watch};
 
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
@@ -80,6 +80,8 @@ pub(crate) struct Core {
     /// Why the last attempt to fetch older audit entries has failed.
     pub(crate) fetch_failure: parking_lot::Mutex<Option<String>>,
     pub(crate) saved_boundaries: parking_lot::Mutex<Option<SavedBoundaries>>,
+    /// Asks for an early save of the audit log's boundaries and outlines.
+    pub(crate) outlines_outdated: Notify,
 }
 
 /// The last write of the audit log's boundaries.

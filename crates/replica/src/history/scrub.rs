@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::outlines::OutlineWriter;
 use crate::audit_log::{AuditLogError, BoundaryFile, Scrub};
@@ -91,6 +91,7 @@ async fn scrub_all(core: &Arc<Core>) {
             return;
         };
         files += run_scrub(core, scrub).await.unwrap_or_default();
+        core.outlines_outdated.notify_one();
     }
 }
 
@@ -142,10 +143,12 @@ async fn wait_for_turn(core: &Core, scrub: &Scrub) {
 async fn save_outlines(core: &Arc<Core>) {
     let mut writer = OutlineWriter::default();
     while !core.is_stopped() {
-        sleep(SAVE_INTERVAL).await;
+        // Nobody announces a full segment.
+        let _ = timeout(SAVE_INTERVAL, core.outlines_outdated.notified()).await;
         let core = core.clone();
         let round = run_blocking(move || {
             if !core.is_stopped() {
+                save_boundaries(&core);
                 writer.run_round(&core);
             }
             writer
@@ -158,17 +161,12 @@ async fn watch_files(core: &Arc<Core>) {
     let mut checked = Instant::now();
     while !core.is_stopped() {
         sleep(SAVE_INTERVAL).await;
-        let is_check_due = checked.elapsed() >= FILE_CHECK_INTERVAL;
-        if is_check_due {
-            checked = Instant::now();
+        if checked.elapsed() < FILE_CHECK_INTERVAL {
+            continue;
         }
+        checked = Instant::now();
         let watched = core.clone();
-        let round = run_blocking(move || {
-            if !watched.is_stopped() {
-                save_boundaries(&watched);
-            }
-            if is_check_due { check_files(&watched) } else { Ok(()) }
-        });
+        let round = run_blocking(move || check_files(&watched));
         if let Some(Err(error)) = round.await {
             tracing::warn!(%error, "a file of the audit log is not as it was written");
             stop_if_damaged(core, &error);

@@ -148,6 +148,10 @@ impl Replica {
         }
         self.core.mac.set(key);
         self.core.snapshots.update_mac()?;
+        if !is_first {
+            // Under the old key, these files would cost the next start a scrub of the whole log.
+            self.core.outlines_outdated.notify_one();
+        }
         // A node must open on a full disk, so a file that has its MAC is not rewritten.
         if has_mac { Ok(()) } else { self.core.rollback.save_unconditionally() }
     }

@@ -9,7 +9,7 @@ use conclave_crypto::{Entropy, SystemEntropy};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
-use tokio::sync::{Mutex, RwLock, mpsc, watch};
+use tokio::sync::{Mutex, Notify, RwLock, mpsc, watch};
 
 use super::unapplied::find_placements;
 use super::{Replica, Tasks};
@@ -150,6 +150,7 @@ impl Replica {
             is_history_wanted: AtomicBool::new(false),
             fetch_failure: parking_lot::Mutex::default(),
             saved_boundaries: parking_lot::Mutex::default(),
+            outlines_outdated: Notify::new(),
         });
         // Not earlier: until the end of the replay, the newest audit entries seem to be free space.
         adjust_reserve(&core).await;
