@@ -6,6 +6,7 @@ use conclave_pki::domain::DomainId;
 use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_seal::membership::LastRecovery;
 use futures::TryStreamExt;
+use futures::future::{FutureExt, join, ready};
 use futures::stream::BoxStream;
 
 use crate::error::{BackupError, Defect};
@@ -13,7 +14,7 @@ use crate::journal::JournalCoverage;
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
-use crate::scratch::{ScratchFile, ScratchReader};
+use crate::scratch::{ScratchDir, ScratchFile, ScratchReader};
 use crate::shared_segments::SharedSegments;
 use crate::verify::{DownloadedBackup, SEGMENT_FILE_BYTES_MAX, SnapshotContents, verify_segment};
 
@@ -58,7 +59,8 @@ impl Repository {
         source: &S,
         domain: DomainId,
     ) -> Result<(SignedManifest, DownloadedBackup), S::Error> {
-        let (snapshot, manifest_file) = receive(source).await?;
+        let file = ScratchFile::create(std::env::temp_dir()).await.map_err(BackupError::Scratch)?;
+        let (snapshot, manifest_file) = receive(source, file).await?;
         let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
         let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
         self.write(&manifest.snapshot_object(), snapshot).await?;
@@ -77,39 +79,35 @@ impl Repository {
         domain: DomainId,
         shared: SharedSegments,
     ) -> Result<CreatedBackup, S::Error> {
-        let (snapshot, manifest_file) = receive(source).await?;
-        let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
-        let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
-        let (mut written_bytes, mut repaired) = (manifest.snapshot_bytes, Vec::new());
-        let trusted = self.find_trusted_segments(manifest, domain, shared).await;
-        let mut segments = Vec::from_iter(&manifest.segments);
-        segments.sort_by_key(|segment| trusted.contains(&segment.number));
-        for segment in segments {
-            // A store that has spoilt one file may have spoilt others.
-            if trusted.contains(&segment.number) && repaired.is_empty() {
-                break;
+        let (dir, file) = ScratchDir::create(&self.scratch).await.map_err(BackupError::Scratch)?;
+        let received = receive(source, file).await.and_then(|(snapshot, manifest_file)| {
+            let signed =
+                SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
+            let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?.clone();
+            Ok((snapshot, manifest_file, manifest))
+        });
+        let (snapshot, manifest_file, manifest) = match received {
+            Ok(received) => received,
+            Err(error) => {
+                dir.remove().await;
+                return Err(error);
             }
-            match self.segment_file(manifest, segment).await {
-                Ok(_) => continue,
-                Err(BackupError::Invalid { defect: Defect::Missing { .. }, .. }) => {}
-                Err(BackupError::Invalid { defect, .. }) => repaired.push(defect),
-                Err(error) => return Err(error.into()),
-            }
-            let file = fetch_segment(source, manifest, segment).await?;
-            self.write(&segment.object(), Cursor::new(&file)).await?;
-            let stored = self.read(&segment.object(), SEGMENT_FILE_BYTES_MAX).await;
-            // Equal bytes need no second pass over the hashes. Otherwise that pass names the defect.
-            let stored = stored.map_err(|defect| defect.of(&manifest.id))?;
-            if stored != file {
-                verify_segment(manifest, segment, stored)
-                    .await
-                    .map_err(|defect| defect.of(&manifest.id))?;
-            }
-            written_bytes += file.len() as u64;
-        }
+        };
+        let manifest = &manifest;
+        let check = async {
+            let contents = self.check_snapshot(manifest, dir.snapshot()).await;
+            // The open file stays readable.
+            dir.remove().await;
+            contents
+        };
+        let (contents, segments) =
+            join(check, self.store_segments(source, manifest, domain, shared)).await;
+        let StoredSegments { bytes, repaired } = segments?;
+        let SnapshotContents { last_recovery: history, journal_coverage: coverage, .. } = contents?;
+        // After the segments, so that their failures leave no large files behind.
         self.write(&manifest.snapshot_object(), snapshot).await?;
-        let SnapshotContents { last_recovery: history, journal_coverage: coverage, .. } =
-            self.verify_snapshot(manifest).await?;
+        self.copy_snapshot(manifest, None).await?;
+        let written_bytes = manifest.snapshot_bytes + bytes;
         let id = &manifest.id;
         self.write(&manifest_object(Root::Given, id), Cursor::new(&manifest_file)).await?;
         // Until now, the retention of another writer was free to delete a shared object.
@@ -121,23 +119,74 @@ impl Repository {
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
         Ok(CreatedBackup { manifest, written_bytes, repaired, history, coverage })
     }
+
+    /// The node reads each segment while the one before is verified and stored.
+    async fn store_segments<S: BackupSource>(
+        &self,
+        source: &S,
+        manifest: &Manifest,
+        domain: DomainId,
+        shared: SharedSegments,
+    ) -> Result<StoredSegments, S::Error> {
+        let mut stored = StoredSegments::default();
+        let trusted = self.find_trusted_segments(manifest, domain, shared).await;
+        let mut segments = Vec::from_iter(&manifest.segments);
+        segments.sort_by_key(|segment| trusted.contains(&segment.number));
+        let mut storing = ready(Ok::<_, BackupError>(())).boxed();
+        for segment in segments {
+            // A store that has spoilt one file may have spoilt others.
+            if trusted.contains(&segment.number) && stored.repaired.is_empty() {
+                break;
+            }
+            match self.segment_file(manifest, segment).await {
+                Ok(_) => continue,
+                Err(BackupError::Invalid { defect: Defect::Missing { .. }, .. }) => {}
+                Err(BackupError::Invalid { defect, .. }) => stored.repaired.push(defect),
+                Err(error) => return Err(error.into()),
+            }
+            let (earlier, file) = join(storing, source.segment(segment)).await;
+            earlier?;
+            let file = file?;
+            stored.bytes += file.len() as u64;
+            storing = self.store_segment(manifest, segment, file).boxed();
+        }
+        storing.await?;
+        Ok(stored)
+    }
+
+    /// Verifies a segment before it gets a name that other backups share. After a failover, the node
+    /// that sends the segment may be of another history than the manifest.
+    async fn store_segment(
+        &self,
+        manifest: &Manifest,
+        segment: &Segment,
+        file: Vec<u8>,
+    ) -> Result<(), BackupError> {
+        let invalid = |defect: Defect| defect.of(&manifest.id);
+        let file =
+            verify_segment(manifest, segment, file).await.map_err(BackupError::InvalidSource)?;
+        self.write(&segment.object(), Cursor::new(&file)).await?;
+        let stored = self.read(&segment.object(), SEGMENT_FILE_BYTES_MAX).await.map_err(invalid)?;
+        // Equal bytes need no second pass over the hashes. Otherwise that pass names the defect.
+        if stored != file {
+            verify_segment(manifest, segment, stored).await.map_err(invalid)?;
+        }
+        Ok(())
+    }
 }
 
-/// Verifies a segment before it gets a name that other backups share. After a failover, the node
-/// that sends the segment may be of another history than the manifest.
-async fn fetch_segment<S: BackupSource>(
-    source: &S,
-    manifest: &Manifest,
-    segment: &Segment,
-) -> Result<Vec<u8>, S::Error> {
-    let file = source.segment(segment).await?;
-    Ok(verify_segment(manifest, segment, file).await.map_err(BackupError::InvalidSource)?)
+#[derive(Default)]
+struct StoredSegments {
+    bytes: u64,
+    repaired: Vec<Defect>,
 }
 
 /// Receives the snapshot into a temporary file, and the manifest into memory.
-async fn receive<S: BackupSource>(source: &S) -> Result<(ScratchReader, Vec<u8>), S::Error> {
+async fn receive<S: BackupSource>(
+    source: &S,
+    mut snapshot: ScratchFile,
+) -> Result<(ScratchReader, Vec<u8>), S::Error> {
     let scratch = |error| S::Error::from(BackupError::Scratch(error));
-    let mut snapshot = ScratchFile::create(std::env::temp_dir()).await.map_err(scratch)?;
     let mut manifest = Vec::new();
     let mut chunks = source.create().await?;
     while let Some(chunk) = chunks.try_next().await? {

@@ -43,7 +43,7 @@ impl ScratchDir {
         let created = call(&neighbour, NODE_WAIT_MAX, move || {
             let private = Permissions::from_mode(0o700);
             let dir = tempfile::Builder::new().permissions(private).tempdir_in(parent)?;
-            let file = File::create(Self::snapshot_in(&dir))?;
+            let file = File::create_new(Self::snapshot_in(&dir))?;
             io::Result::Ok((Handle::new(dir), Handle::new(file)))
         });
         let (dir, file) = created.await??;
@@ -183,11 +183,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_removed_directory_is_gone_at_once() {
+    async fn a_removed_directory_is_gone_at_once_and_its_file_stays_readable() {
         let parent = tempfile::tempdir().unwrap();
-        let (dir, _file) = ScratchDir::create(parent.path()).await.unwrap();
+        let (dir, mut file) = ScratchDir::create(parent.path()).await.unwrap();
+        file.append(b"content").await.unwrap();
+        let mut reader = file.into_reader().await.unwrap();
         assert!(dir.snapshot().exists());
         dir.remove().await;
         assert_eq!(std::fs::read_dir(parent.path()).unwrap().count(), 0);
+        let mut content = String::new();
+        reader.read_to_string(&mut content).await.unwrap();
+        assert_eq!(content, "content");
     }
 }

@@ -141,7 +141,7 @@ impl Repository {
         }
     }
 
-    async fn check_snapshot(
+    pub(crate) async fn check_snapshot(
         &self,
         manifest: &Manifest,
         path: PathBuf,

@@ -14,6 +14,7 @@
 //! - `memory` and `read`: recent entries from memory, older entries from the disk.
 //! - `slot`: the place of an entry on the disk, and the tag that checks a read.
 //! - `tail`: the end of the log and the age of its entries.
+//! - `lock`: creates and locks the directory.
 //! - `replay`: checks the files at a start.
 //! - `format`: the bytes on the disk.
 //!
@@ -58,6 +59,7 @@ mod error;
 mod format;
 pub(crate) mod fuzzing;
 mod journal;
+mod lock;
 mod memory;
 mod new_segment;
 mod overlay;
@@ -76,6 +78,7 @@ pub use self::format::ids::LogOwner;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
 pub(crate) use self::allocator::LogSpace;
+pub(crate) use self::lock::lock_log_dir;
 pub(crate) use self::store::MacWriter;
 pub(crate) use self::tail::LogTail;
 pub(crate) use self::writer::Backlog;

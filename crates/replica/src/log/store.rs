@@ -8,12 +8,12 @@
 //! queued writes wait until then.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::{fs, io};
 
 use futures::{Stream, TryStreamExt, stream};
 use openraft::storage::{LogState, RaftLogStorage};
@@ -22,20 +22,21 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use super::allocator::{DiskSpace, LogSpace, SegmentAllocator};
-use super::dir::{LogDir, OsDir};
+use super::dir::LogDir;
 use super::error::OpenError;
 use super::format::history::LogEnd;
 use super::format::ids::LogOwner;
 use super::format::record::{Bounds, framed_len};
 use super::format::segment::{FORMAT, SEGMENT_BYTES, SEGMENT_BYTES_MIN};
 use super::journal::{Journal, create_first_segment, record_bytes_max};
+use super::lock::lock_log_dir;
 use super::memory::MemoryLog;
 use super::read::OpenFiles;
 use super::replay::{ReplayError, segment_numbers};
 use super::tail::LogTail;
 use super::writer::{Backlog, DoneSender, WRITER, WriteRequest, Writer};
 use crate::codec::ENTRY_BYTES_MAX;
-use crate::disk::{DiskMac, sync_dir};
+use crate::disk::DiskMac;
 use crate::rollback::DurablePosition;
 use crate::types::{Entry, Flushed, LogId, Types, Vote};
 
@@ -44,9 +45,6 @@ pub const READ_BYTES_MAX: usize = 1 << 20;
 /// `append` waits while more bytes are queued for the disk. Only a full or hanging disk reaches the
 /// limit.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
-
-/// The log file of an earlier build, in the parent directory.
-const LEGACY_FILE: &str = "raft.redb";
 
 /// A handle of one replica's Raft log. Dropping the last clone closes the log. Closing waits for
 /// the queued writes, but not for space on a full disk.
@@ -108,19 +106,17 @@ impl LogStore {
         owner: LogOwner,
         mac: Arc<DiskMac>,
     ) -> Result<Self, OpenError> {
-        let failed = |source| OpenError::Io { path: path.to_owned(), source };
-        let legacy = path.with_file_name(LEGACY_FILE);
-        if legacy.try_exists().map_err(failed)? {
-            return Err(OpenError::LegacyFormat { path: legacy });
-        }
-        if !path.try_exists().map_err(failed)? {
-            create_log_dir(path, owner).map_err(failed)?;
-        }
-        // Sync an existing directory too: its creator may have been killed before the sync.
-        sync_dir(parent(path)).map_err(failed)?;
-        let dir = OsDir::lock(path).map_err(failed)?;
-        let dir = dir.ok_or_else(|| OpenError::InUse { path: path.to_owned() })?;
-        Self::start(Arc::new(dir), owner, SEGMENT_BYTES, path, mac)
+        Self::open_locked(lock_log_dir(path, owner)?, path, owner, mac)
+    }
+
+    /// The slow second step of opening, after [`lock_log_dir`].
+    pub(crate) fn open_locked(
+        dir: Arc<dyn LogDir>,
+        path: &Path,
+        owner: LogOwner,
+        mac: Arc<DiskMac>,
+    ) -> Result<Self, OpenError> {
+        Self::start(dir, owner, SEGMENT_BYTES, path, mac)
     }
 
     /// Like [`LogStore::open`], with a custom directory and segment size, so that tests can inject
@@ -456,23 +452,6 @@ impl RaftLogReader<Types> for LogStore {
         });
         Box::pin(steps.try_flatten())
     }
-}
-
-/// Creates a log atomically, so that a directory without segments always means damage.
-fn create_log_dir(path: &Path, owner: LogOwner) -> io::Result<()> {
-    let unfinished = path.with_added_extension("tmp");
-    match fs::remove_dir_all(&unfinished) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => fs::create_dir(&unfinished)?,
-    }
-    let dir = OsDir::lock(&unfinished)?;
-    let dir = dir.ok_or_else(|| io::Error::from(io::ErrorKind::ResourceBusy))?;
-    create_first_segment(&dir, owner, SEGMENT_BYTES)?;
-    fs::rename(&unfinished, path)
-}
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
 }
 
 fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {

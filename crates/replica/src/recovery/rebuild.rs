@@ -135,8 +135,10 @@ async fn replay(
     snapshots: &SnapshotStore,
 ) -> Result<AppliedState, RecoveryError> {
     let authenticated = &summary.macs;
-    let checked = files.snapshot.as_ref().map(|file| snapshots.check(file));
-    let (restored, snapshot) = checked.transpose()?.unzip();
+    let mut index = BlobIndex::create(&config.index_dir).map_err(ApplyError::from)?;
+    let checked = index
+        .fill(|store| files.snapshot.as_ref().map(|file| snapshots.check_and_visit(file, store)));
+    let (restored, snapshot) = checked.map_err(ApplyError::from)?.transpose()?.unzip();
     let log = files.log()?;
     // An attacker may have changed the source after its authentication.
     if *authenticated != (SourceMacs { snapshot, log: log.as_ref().map(LogStore::log_end) }) {
@@ -155,10 +157,6 @@ async fn replay(
     let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
     // No proposer runs during a recovery.
     let (events, _) = mpsc::unbounded_channel();
-    let index = BlobIndex::create(&config.index_dir).map_err(ApplyError::from)?;
-    if let Some(file) = &authenticated.snapshot {
-        index.fill(file.records()?.map(|record| record.map_err(Into::into)))?;
-    }
     let applied = AppliedState::open(config, restored, index, events, clock, Arc::default())?;
     // Verify the older audit files now. A normal start does so in the background.
     applied.audit_log().verify_all()?;

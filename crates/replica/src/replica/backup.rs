@@ -18,18 +18,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct SnapshotFile(SnapshotData);
 
 impl SnapshotFile {
-    /// Gives all bytes to `take`, and then returns the header. Blocks.
+    /// Gives all bytes to `take`, and then returns the header and their SHA-256. Blocks.
     ///
     /// # Errors
     /// If the file has changed since the replica wrote it, or if `take` returns false.
-    pub fn read(self, mut take: impl FnMut(Vec<u8>) -> bool) -> io::Result<SnapshotHeader> {
-        let (mut header, mut is_complete) = (None, false);
-        self.0.read_chunks(|chunk| {
+    pub fn read(
+        self,
+        mut take: impl FnMut(Vec<u8>) -> bool,
+    ) -> io::Result<(SnapshotHeader, [u8; 32])> {
+        let mut header = None;
+        let sha256 = self.0.read_chunks(|chunk| {
             header.get_or_insert_with(|| parse_header(&chunk));
-            is_complete = take(chunk);
-            is_complete
+            take(chunk)
         })?;
-        header.flatten().filter(|_| is_complete).ok_or(io::ErrorKind::Interrupted.into())
+        header.flatten().zip(sha256).ok_or(io::ErrorKind::Interrupted.into())
     }
 }
 

@@ -23,7 +23,7 @@ use crate::election::{run_election_timer, watch_leaders};
 use crate::history::{fetch_history, keep_history_verified};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{LogOwner, LogStore};
+use crate::log::{LogOwner, LogStore, lock_log_dir};
 use crate::network::{DomainIdentity, NetworkFactory, PeerDialer, Peers};
 use crate::proposer::Proposer;
 use crate::raft_adapter::StateMachineAdapter;
@@ -216,10 +216,18 @@ fn open(
         return Err(StartError::Missing { what: "Raft log", dir: log_dir });
     }
     let reserve = Reserve::open(&config.data_dir);
-    let log = LogStore::open_with(&log_dir, owner, mac.clone())?;
-    let index = BlobIndex::create(&config.index_dir).map_err(ApplyError::from)?;
-    let (snapshots, restored) =
-        index.fill_during(|store| SnapshotStore::open(config, mac.clone(), store))??;
+    // The lock of the log also keeps a second process away from the other files.
+    let locked = lock_log_dir(&log_dir, owner)?;
+    let (log, loaded) = std::thread::scope(|scope| {
+        let log =
+            scope.spawn(|| LogStore::open_locked(locked.clone(), &log_dir, owner, mac.clone()));
+        let loaded = load_snapshot(config, mac);
+        (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), loaded)
+    });
+    let log = log?;
+    let (index, snapshots, restored) = loaded?;
+    // Only now, because a disk with a refused log must stay as it is.
+    snapshots.remove_leftovers()?;
     let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
     let purged = log.log_state().on(&log_dir)?.last_purged_log_id;
     if purged.map(|id| id.index) > restored.last_applied.map(|id| id.index) {
@@ -230,6 +238,16 @@ fn open(
         applied.audit_log().adopt_boundaries(BoundaryFile::in_dir(&config.data_dir).load(None));
     }
     Ok((Arc::new(applied), Arc::new(snapshots), log, reserve))
+}
+
+fn load_snapshot(
+    config: &ReplicaConfig,
+    mac: &Arc<DiskMac>,
+) -> Result<(BlobIndex, SnapshotStore, Option<RestoredState>), StartError> {
+    let mut index = BlobIndex::create(&config.index_dir).map_err(ApplyError::from)?;
+    let opened = index.fill(|store| SnapshotStore::open(config, mac.clone(), store));
+    let (snapshots, restored) = opened.map_err(ApplyError::from)??;
+    Ok((index, snapshots, restored))
 }
 
 /// Why a replica did not start.

@@ -39,7 +39,8 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Gives the bytes of a newly opened `file` to `take`, until `take` returns false.
+    /// Gives the bytes of a newly opened `file` to `take`, until `take` returns false. If it has
+    /// taken all, returns their SHA-256.
     ///
     /// # Errors
     /// Before the last chunk, if the file has another fingerprint.
@@ -47,14 +48,14 @@ impl Fingerprint {
         self,
         mut file: &File,
         mut take: impl FnMut(Vec<u8>) -> bool,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<[u8; DIGEST_BYTES]>> {
         let (mut digest, frames) = (RunningDigest::new(), self.bytes - DIGEST_BYTES as u64);
         while digest.bytes < frames {
             let mut chunk = vec![0; CHUNK_BYTES.min(frames - digest.bytes) as usize];
             file.read_exact(&mut chunk)?;
             digest.update(&chunk);
             if !take(chunk) {
-                return Ok(());
+                return Ok(None);
             }
         }
         if digest.fingerprint() != self {
@@ -62,8 +63,8 @@ impl Fingerprint {
                 "the snapshot changed after it was checked; replace this node with `conclave node replace`",
             ));
         }
-        take(self.sha256.to_vec());
-        Ok(())
+        digest.update(&self.sha256);
+        Ok(take(self.sha256.to_vec()).then(|| digest.fingerprint().sha256))
     }
 }
 
@@ -86,7 +87,7 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn create(path: &Path) -> Result<Self, FileError> {
-        let file = BufWriter::new(create_file(path).on(path)?);
+        let file = BufWriter::with_capacity(CHUNK_BYTES as usize, create_file(path).on(path)?);
         Ok(Self { path: path.to_owned(), file, synced_bytes: 0, digest: RunningDigest::new() })
     }
 

@@ -26,7 +26,7 @@ use super::store::{
 };
 use crate::audit_log::FetchedSegment;
 use crate::disk::{FileError, OnFile, create_file};
-use crate::state_machine::{AppliedState, RestoredState};
+use crate::state_machine::{AppliedState, IndexError, RestoredState};
 use crate::types::SnapshotMeta;
 
 /// A partly received snapshot file.
@@ -130,7 +130,10 @@ impl SnapshotStore {
     ) -> Result<(), SnapshotError> {
         let _exclusive = self.lock_exclusive();
         let received = data.received.ok_or(SnapshotError::NotReceived)?;
-        let (restored, mut current) = self.check(&received.path)?;
+        let failed = |error: IndexError| SnapshotError::Blob(Box::new(error));
+        let mut index = applied.next_index().map_err(failed)?;
+        let checked = index.fill(|store| self.check_and_visit(&received.path, store));
+        let (restored, mut current) = checked.map_err(failed)??;
         if current.fingerprint != data.fingerprint {
             return Err(SnapshotError::Changed { file: received.path });
         }
@@ -139,8 +142,7 @@ impl SnapshotStore {
         self.make_current(&received.path, current)?;
         let archived = applied.audit_log().advance_start(restored.audit_start.clone())?;
         archived.remove();
-        let records = self.records()?.map(|record| record.map_err(Into::into));
-        applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))
+        applied.replace(restored, index).map_err(failed)
     }
 
     /// Adds a fetched segment to the audit log, and durably shortens the gap. After a crash in

@@ -17,8 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::Key;
-use conclave_proto::store::snapshot_item::Item;
-use conclave_store::{AuditStart, RecordId, Restorer};
+use conclave_store::{AuditStart, Restorer};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::error::SnapshotError;
@@ -67,9 +66,11 @@ impl SnapshotData {
         self.fingerprint.sha256
     }
 
-    /// Gives the bytes of the file to `take`, until `take` returns false. Fails if the file has
-    /// changed.
-    pub(crate) fn read_chunks(self, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
+    /// See [`Fingerprint::read_chunks`].
+    pub(crate) fn read_chunks(
+        self,
+        take: impl FnMut(Vec<u8>) -> bool,
+    ) -> io::Result<Option<[u8; 32]>> {
         self.fingerprint.read_chunks(&self.file, take)
     }
 }
@@ -117,17 +118,6 @@ impl CheckedSnapshot {
         self.path.file_name().is_some_and(|name| name == self.file_name(Some(key)).as_str())
     }
 
-    /// Reads the file again. If it has changed, the last item is an error.
-    pub(crate) fn records(&self) -> Result<Records, SnapshotError> {
-        let reader = SnapshotReader::open(&self.path)?;
-        Ok(Records {
-            path: self.path.clone(),
-            reader,
-            expected: self.fingerprint,
-            has_ended: false,
-        })
-    }
-
     fn open(&self) -> Result<Snapshot, SnapshotError> {
         let file = open_file(&self.path).on(&self.path)?;
         let CheckedSnapshot { meta, fingerprint, .. } = self.clone();
@@ -136,7 +126,7 @@ impl CheckedSnapshot {
 }
 
 impl SnapshotStore {
-    /// Loads and verifies the newest snapshot, whose records `visit` gets. Removes unfinished files.
+    /// Loads and verifies the newest snapshot, whose records `visit` gets.
     pub(crate) fn open(
         config: &ReplicaConfig,
         mac: Arc<DiskMac>,
@@ -156,20 +146,24 @@ impl SnapshotStore {
         let mut newest: Option<(u64, PathBuf)> = None;
         for entry in fs::read_dir(&store.dir).on(&store.dir)? {
             let path = entry.on(&store.dir)?.path();
-            match index_of(&path) {
-                Some(index) => newest = newest.max(Some((index, path))),
-                // Remove no other files: an attacker may have replaced the directory with a link.
-                None if path.extension() == Some("tmp".as_ref()) => {
-                    fs::remove_file(&path).on(&path)?
-                }
-                None => {}
-            }
+            newest = newest.max(index_of(&path).map(|index| (index, path)));
         }
         let Some((_, path)) = newest else { return Ok((store, None)) };
         let (restored, current) = store.check_and_visit(&path, visit)?;
         *store.current() = Some(current);
-        store.remove_others()?;
         Ok((store, Some(restored)))
+    }
+
+    /// Removes the unfinished and the older files of an earlier process.
+    pub(crate) fn remove_leftovers(&self) -> Result<(), SnapshotError> {
+        for entry in fs::read_dir(&self.dir).on(&self.dir)? {
+            let path = entry.on(&self.dir)?.path();
+            // Remove no other files: an attacker may have replaced the directory with a link.
+            if path.extension() == Some("tmp".as_ref()) {
+                fs::remove_file(&path).on(&path)?;
+            }
+        }
+        self.remove_others()
     }
 
     /// A store without a directory, for reading snapshot files in other places.
@@ -215,14 +209,6 @@ impl SnapshotStore {
     /// Whether the current snapshot names gaps of the audit log.
     pub(crate) fn has_gaps(&self) -> bool {
         self.current().as_ref().is_some_and(|current| !current.gaps.is_empty())
-    }
-
-    /// The records of the current snapshot. Empty without a snapshot.
-    pub(crate) fn records(
-        &self,
-    ) -> Result<impl Iterator<Item = Result<Record, SnapshotError>> + use<>, SnapshotError> {
-        let records = self.current().as_ref().map(CheckedSnapshot::records);
-        Ok(records.transpose()?.into_iter().flatten())
     }
 
     /// Verifies a whole file, and restores the state.
@@ -347,43 +333,4 @@ pub(crate) fn index_of(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
     let name = name.strip_suffix(".snap")?;
     u64::from_str_radix(name.split_once('-').map_or(name, |(index, _)| index), 16).ok()
-}
-
-/// The records of a checked file. Its fingerprint stands in for a second check.
-pub(crate) struct Records {
-    path: PathBuf,
-    reader: SnapshotReader,
-    expected: Fingerprint,
-    has_ended: bool,
-}
-
-impl Records {
-    fn next_record(&mut self) -> Result<Option<Record>, SnapshotError> {
-        let changed = || SnapshotError::Changed { file: self.path.clone() };
-        while let Some(item) = self.reader.next_item()? {
-            if let Some(Item::Record(record)) = item.item {
-                return Ok(Some((
-                    RecordId::parse(&record.id).map_err(|_| changed())?,
-                    record.blob,
-                )));
-            }
-        }
-        if self.expected != self.reader.fingerprint() {
-            return Err(changed());
-        }
-        Ok(None)
-    }
-}
-
-impl Iterator for Records {
-    type Item = Result<Record, SnapshotError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.has_ended {
-            return None;
-        }
-        let next = self.next_record().transpose();
-        self.has_ended = !matches!(next, Some(Ok(_)));
-        next
-    }
 }

@@ -23,14 +23,6 @@ fn store_with(value: &str) -> (Fixture, SnapshotStore, Vec<u8>) {
 }
 
 #[test]
-fn records_come_only_from_the_checked_file() {
-    let ((_fixture, store, _), (.., forged)) = (store_with("disabled"), store_with("enabled"));
-    assert!(store.records().unwrap().all(|record| record.is_ok()));
-    fs::write(&store.current().as_ref().unwrap().path, forged).unwrap();
-    assert!(matches!(store.records().unwrap().last(), Some(Err(SnapshotError::Changed { .. }))));
-}
-
-#[test]
 fn only_the_received_file_is_installed() {
     let ((fixture, store, sent), (.., forged)) = (store_with("disabled"), store_with("enabled"));
     let mut incoming = store.receive().unwrap();

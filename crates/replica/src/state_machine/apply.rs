@@ -23,9 +23,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::changes::ChangeBuffer;
 use super::checkpoints::Checkpoints;
-use super::content::{AppliedContent, Record, RestoredState};
-use super::error::{ApplyError, RecordError};
-use super::index::BlobIndex;
+use super::content::{AppliedContent, RestoredState};
+use super::error::ApplyError;
+use super::index::{BlobIndex, IndexError};
 use super::recent::RecentEntries;
 use super::view::AppliedView;
 use crate::audit_log::Readers;
@@ -296,28 +296,34 @@ impl AppliedState {
         Ok(())
     }
 
+    /// An empty index for [`Self::replace`].
+    pub(crate) fn next_index(&self) -> Result<BlobIndex, IndexError> {
+        self.read(|content| content.index.successor())
+    }
+
     /// Replaces the applied state with a received snapshot. The snapshot's chain entries must be on
     /// the disk already.
     pub(crate) fn replace(
         &self,
         restored: RestoredState,
-        records: impl Iterator<Item = Result<Record, RecordError>>,
-    ) -> Result<(), ApplyError> {
-        let applied_index = restored.state.applied().0;
-        let time_ms = restored.state.time().0;
+        mut index: BlobIndex,
+    ) -> Result<(), IndexError> {
+        let RestoredState { mut state, last_applied, membership, .. } = restored;
+        let applied_index = state.applied().0;
+        let time_ms = state.time().0;
         {
             let mut content = self.content.write().expect(UNPOISONED);
-            content.index.clear()?;
-            content.changes = Mutex::new(ChangeBuffer::after(&restored.state));
+            content.changes = Mutex::new(ChangeBuffer::after(&state));
             content.written_keys.get_mut().note_loss();
-            content.state = restored.state;
-            content.last_applied = restored.last_applied;
-            content.membership = restored.membership;
-            content.index.fill(records)?;
+            content.last_applied = last_applied;
+            content.membership = membership;
+            // Freeing the old ones takes too long for the lock.
+            std::mem::swap(&mut content.state, &mut state);
+            std::mem::swap(&mut content.index, &mut index);
         }
         self.clock.record_timestamp(time_ms);
         self.applied_index.send_replace(applied_index);
-        Ok(())
+        index.discard()
     }
 }
 

@@ -56,9 +56,6 @@ impl RestoredState {
     }
 }
 
-/// A record and its blob.
-pub(crate) type Record = (RecordId, Vec<u8>);
-
 impl AppliedContent {
     /// Saves the current blob of `record` before a change, if a frozen state needs the blob.
     pub(super) fn keep_pre_image(&mut self, record: &RecordId) -> Result<(), IndexError> {

@@ -5,9 +5,6 @@ use conclave_store::Fatal;
 use super::index::IndexError;
 use crate::audit_log::AuditLogError;
 
-/// An error from the source of the records.
-pub(crate) type RecordError = Box<dyn std::error::Error + Send + Sync>;
-
 /// A fatal error of apply. The replica stops.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
@@ -25,7 +22,4 @@ pub enum ApplyError {
     AuditLog(#[from] AuditLogError),
     #[error(transparent)]
     BlobIndex(#[from] IndexError),
-    /// A record cannot be read from the snapshot.
-    #[error(transparent)]
-    Record(#[from] RecordError),
 }

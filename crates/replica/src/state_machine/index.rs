@@ -1,5 +1,5 @@
-//! The *blobs* (contents) of the applied records, in a sled database. Every start rebuilds the
-//! database from the snapshot and the Raft log.
+//! The *blobs* (contents) of the applied records. Every start rebuilds this cache: the snapshot's
+//! blobs go into a [`BlobPack`], and all later writes into a sled database.
 //!
 //! sled's `flush` does not reach the disk on Linux, so durability never depends on the index. Blobs
 //! from the index are checked against their digests in memory.
@@ -14,10 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bincode::config::{Configuration, standard};
-use conclave_store::{BlobDigest, ReadError, RecordId, public};
+use conclave_planted_bugs::Bug;
+use conclave_store::{BlobDigest, Kind, ReadError, RecordId, public};
 use parking_lot::{Mutex, RwLock};
 use rustix::fs::{FallocateFlags, fallocate};
 
+use super::pack::BlobPack;
 use crate::disk::{FileError, OnFile, free_bytes, no_follow};
 
 const CACHE_BYTES: u64 = 32 << 20;
@@ -27,7 +29,7 @@ const ENCODING: Configuration = standard();
 /// process.
 #[derive(bincode::Encode, bincode::Decode)]
 struct ValueHeader {
-    /// The index of the log entry that wrote the blob; 0 for a blob from a snapshot.
+    /// The index of the log entry that wrote the blob.
     written_at: u64,
 }
 
@@ -40,10 +42,19 @@ const RESERVE_EVERY: u64 = 4 << 20;
 /// Enough to show that the disk fails.
 const UNREADABLE_MAX: usize = 8;
 
+/// An index and its successor take turns with these trees of sled.
+const TREES: [&str; 2] = ["even", "odd"];
+
+/// A record and its blob.
+pub(crate) type Record = (RecordId, Vec<u8>);
+
 /// A map from record id to blob.
 pub(crate) struct BlobIndex {
     db: sled::Db,
-    file: PathBuf,
+    /// The records that were written after the snapshot. They are erased from `pack`.
+    written: sled::Tree,
+    pack: BlobPack,
+    dir: PathBuf,
     /// Bytes written since the last reservation.
     unreserved: AtomicU64,
     fixed: RwLock<BTreeMap<RecordId, Arc<[u8]>>>,
@@ -58,23 +69,55 @@ impl BlobIndex {
             fs::remove_dir_all(dir).on(dir)?;
         }
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES);
-        let index = Self {
-            db: config.open()?,
-            file: dir.join("db"),
+        let index = Self::in_tree(config.open()?, TREES[0], dir)?;
+        index.reserve();
+        Ok(index)
+    }
+
+    /// An empty index beside this one, for a received snapshot. [`Self::discard`] one of the two.
+    pub(crate) fn successor(&self) -> Result<Self, IndexError> {
+        let other = TREES[usize::from(self.written.name() == TREES[0])];
+        Self::in_tree(self.db.clone(), other, &self.dir)
+    }
+
+    fn in_tree(db: sled::Db, tree: &str, dir: &Path) -> Result<Self, IndexError> {
+        Ok(Self {
+            written: db.open_tree(tree)?,
+            db,
+            pack: BlobPack::create(dir)?,
+            dir: dir.to_owned(),
             unreserved: AtomicU64::new(0),
             fixed: RwLock::default(),
             unreadable: Mutex::default(),
-        };
-        index.reserve();
-        Ok(index)
+        })
+    }
+
+    /// Fills an empty index with the records that `read` passes on, in the order of their ids.
+    pub(crate) fn fill<T>(
+        &mut self,
+        read: impl FnOnce(&mut dyn FnMut(Record)) -> T,
+    ) -> Result<T, IndexError> {
+        let mut loses_key = Bug::SnapshotLosesRecord.is_active();
+        let mut stored = Ok(());
+        let result = read(&mut |(id, blob)| {
+            let is_lost = id.kind() == Kind::Key && std::mem::take(&mut loses_key);
+            if public::is_fixed(&id) {
+                self.fixed.get_mut().insert(id, blob.into());
+            } else if stored.is_ok() && !is_lost {
+                stored = self.pack.push(id, &blob);
+            }
+        });
+        stored?;
+        self.pack.flush()?;
+        Ok(result)
     }
 
     /// Reserves disk space in advance. A failure is no error, because the Raft log reports a full
     /// disk.
     fn reserve(&self) {
         // On a shared disk that is full, the logs need the rest.
-        let bytes = free_bytes(&self.file).map_or(RESERVED_BYTES, |it| RESERVED_BYTES.min(it / 2));
-        let reserved = no_follow().write(true).open(&self.file).and_then(|file| {
+        let bytes = free_bytes(&self.dir).map_or(RESERVED_BYTES, |it| RESERVED_BYTES.min(it / 2));
+        let reserved = no_follow().write(true).open(self.dir.join("db")).and_then(|file| {
             let end = file.metadata()?.len();
             Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, bytes)?)
         });
@@ -102,14 +145,16 @@ impl BlobIndex {
         }
         let key = record.to_bytes();
         let Some(blob) = blob else {
-            self.db.remove(key)?;
-            return Ok(());
+            self.written.remove(key)?;
+            return Ok(self.pack.erase(record)?);
         };
         let mut value = bincode::encode_to_vec(ValueHeader { written_at }, ENCODING)
             .map_err(|error| IndexError::Value(error.to_string()))?;
         value.extend_from_slice(blob);
         let bytes = (key.len() + value.len()) as u64;
-        self.db.insert(key, value)?;
+        if self.written.insert(key, value)?.is_none() {
+            self.pack.erase(record)?;
+        }
         if self.unreserved.fetch_add(bytes, Ordering::Relaxed) > RESERVE_EVERY {
             self.unreserved.store(0, Ordering::Relaxed);
             self.reserve();
@@ -117,9 +162,8 @@ impl BlobIndex {
         Ok(())
     }
 
-    pub(super) fn clear(&self) -> Result<(), IndexError> {
-        self.fixed.write().clear();
-        Ok(self.db.clear()?)
+    pub(super) fn discard(self) -> Result<(), IndexError> {
+        Ok(self.written.clear()?)
     }
 
     /// The stored blob of `record`, without a digest check.
@@ -130,8 +174,10 @@ impl BlobIndex {
         if public::is_fixed(record) {
             return Ok(self.fixed.read().get(record).cloned());
         }
-        let value = self.db.get(record.to_bytes())?;
-        Ok(value.as_deref().and_then(blob_of).map(Arc::from))
+        match self.written.get(record.to_bytes())? {
+            Some(value) => Ok(blob_of(&value).map(Arc::from)),
+            None => Ok(self.pack.get(record)?),
+        }
     }
 
     /// The blob of `record`, which must have `digest`.

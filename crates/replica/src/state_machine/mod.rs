@@ -12,9 +12,9 @@ mod changes;
 mod checkpoints;
 mod content;
 mod error;
-mod fill;
 mod frozen;
 mod index;
+mod pack;
 mod recent;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -28,6 +28,6 @@ pub use self::view::AppliedView;
 pub use self::written_keys::WrittenKeys;
 
 pub(crate) use self::apply::{AppliedState, ProposerEvent};
-pub(crate) use self::content::{Record, RestoredState};
+pub(crate) use self::content::RestoredState;
 pub(crate) use self::frozen::FrozenState;
-pub(crate) use self::index::BlobIndex;
+pub(crate) use self::index::{BlobIndex, Record};

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_lc_rs::digest::{Context, SHA256};
 use conclave_api::error::{RequestError, internal, invalid, precondition, unavailable};
 use conclave_audit::Head;
-use conclave_audit::segment::{Header, encode_frame, encode_header};
+use conclave_audit::segment::{Header, append_frame, encode_header};
 use conclave_backup::{FORMAT, encode_manifest};
 use conclave_proto::store::SnapshotHeader;
 use conclave_proto::v1::create_backup_response::Chunk;
@@ -65,7 +64,9 @@ pub(crate) async fn segment_file(
     let mut file = encode_header(&header).to_vec();
     for first in (entries.start..end).step_by(CHAIN_ENTRIES_PER_READ_MAX as usize) {
         let page = read_chain_entries(hosted, first, end).await?;
-        page.iter().for_each(|entry| file.extend(encode_frame(entry)));
+        for entry in &page {
+            append_frame(entry, &mut file);
+        }
     }
     Ok(file)
 }
@@ -138,13 +139,12 @@ async fn send_snapshot(
 ) -> Result<(SnapshotHeader, BackupManifest), RequestError> {
     let send = send.clone();
     let read = move || {
-        let (mut bytes, mut sha256) = (0, Context::new(&SHA256));
+        let mut bytes = 0;
         let header = snapshot.read(|chunk| {
             bytes += chunk.len() as u64;
-            sha256.update(&chunk);
             send.blocking_send(Ok(Chunk::Snapshot(chunk))).is_ok()
         });
-        header.map(|header| (header, bytes, sha256.finish()))
+        header.map(|(header, sha256)| (header, bytes, sha256))
     };
     let (header, snapshot_bytes, sha256) = tokio::task::spawn_blocking(read)
         .await
@@ -160,7 +160,7 @@ async fn send_snapshot(
         log_index: header.applied_index,
         last_change_index: header.last_change_index,
         snapshot_bytes,
-        snapshot_sha256: sha256.as_ref().to_vec(),
+        snapshot_sha256: sha256.to_vec(),
         ..BackupManifest::default()
     };
     Ok((header, manifest))
