@@ -41,6 +41,10 @@ pub enum Bug {
     PassedSnapshotRefused,
     /// A new voter gets no time to catch up, so a busy leader refuses every distant node.
     DistantVoterRefused,
+    /// A follower's early commit counts the leader before its sync.
+    LeaderCountedUnsynced,
+    /// A follower's early commit counts the copies of an entry of an earlier term.
+    EarlierTermCounted,
 }
 
 impl Bug {

@@ -8,6 +8,7 @@ use openraft::SnapshotPolicy;
 
 use crate::clock::{SystemClock, WallClock};
 use crate::fence::FENCE_TIMEOUT;
+use crate::log::LogDir;
 use crate::types::RaftId;
 
 /// The default number of log entries between two snapshots.
@@ -39,6 +40,8 @@ const SNAPSHOTS_KEPT: u64 = 2;
 const ENTRIES_PER_APPEND: u64 = 64;
 /// The timeout for sending and installing a snapshot, including the audit segments.
 const INSTALL_SNAPSHOT_MS: u64 = 600_000;
+
+type LogFilter = Arc<dyn Fn(Arc<dyn LogDir>) -> Arc<dyn LogDir> + Send + Sync>;
 
 /// The settings of one replica. [`ReplicaConfig::new`] supplies the defaults.
 #[derive(Clone)]
@@ -82,6 +85,8 @@ pub struct ReplicaConfig {
     pub starts_sealed: bool,
     /// The source of the node's wall clock time.
     pub wall_clock: Arc<dyn WallClock>,
+    /// Lets a test delay or drop the writes of the Raft log.
+    pub log_filter: Option<LogFilter>,
 }
 
 impl ReplicaConfig {
@@ -112,6 +117,7 @@ impl ReplicaConfig {
             fence_timeout: FENCE_TIMEOUT,
             starts_sealed: false,
             wall_clock: Arc::new(SystemClock),
+            log_filter: None,
         }
     }
 

@@ -19,6 +19,7 @@ use crate::counters::Counters;
 use crate::disk::{DiskMac, Reserve};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
 use crate::log::{Backlog, DiskSpace, LogEnd, LogSpace, LogTail, MacWriter};
+use crate::merger::BatchMerger;
 use crate::network::{DomainIdentity, Peers};
 use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
@@ -82,6 +83,8 @@ pub(crate) struct Core {
     pub(crate) saved_boundaries: parking_lot::Mutex<Option<SavedBoundaries>>,
     /// Asks for an early save of the audit log's boundaries and outlines.
     pub(crate) outlines_outdated: Notify,
+    /// The batches that wait for a common log entry, on the leader.
+    pub(crate) merger: parking_lot::Mutex<BatchMerger>,
 }
 
 /// The last write of the audit log's boundaries.

@@ -46,6 +46,8 @@ counters! {
     overloads,
     /// Batches not appended because a majority's clocks were unknown.
     clock_refusals,
+    /// Times this follower committed entries without waiting for a distant leader.
+    early_commits,
 }
 
 /// A monotonic counter.

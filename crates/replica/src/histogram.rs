@@ -1,4 +1,4 @@
-//! A histogram of durations. An observation costs two atomic additions and takes no lock.
+//! Statistics of durations. An observation takes no lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -40,5 +40,23 @@ impl Histogram {
     /// The sum of all durations.
     pub fn sum(&self) -> Duration {
         Duration::from_micros(self.sum_us.load(Ordering::Relaxed))
+    }
+}
+
+/// The average of roughly the last eight durations, for a single writer.
+#[derive(Debug, Default)]
+pub(crate) struct MovingAverage {
+    micros: AtomicU64,
+}
+
+impl MovingAverage {
+    pub(crate) fn observe(&self, duration: Duration) {
+        let average = self.get().map_or(duration, |known| (known * 7 + duration) / 8);
+        self.micros
+            .store(u64::try_from(average.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> Option<Duration> {
+        Some(Duration::from_micros(self.micros.load(Ordering::Relaxed))).filter(|it| !it.is_zero())
     }
 }

@@ -18,11 +18,13 @@
 //! | `fence` | keeps an old group from serving beside a promoted standby |
 //! | [`clock`], `liveness`, `readiness` | cluster time, contact with other nodes, startup progress |
 //! | `network` | outgoing calls to other members |
+//! | `merger` | collects the batches of busy nodes for one log entry |
 //! | `core` | the state shared by all following modules |
 //! | `tasks` | starts background tasks, and stops the replica if a task fails |
 //! | `space` | releases and recreates the reserve of disk space |
 //! | `leader` | writes, membership changes and periodic tasks on the leader |
 //! | `election` | starts elections |
+//! | `early_commit` | lets a distant follower commit before the leader |
 //! | `proposer` | batches this node's txns and sends them to the leader |
 //! | `startup_check` | compares disk and state with the other voters before the node serves |
 //! | `history` | fetches and verifies the older audit history, and counts its complete copies |
@@ -63,6 +65,8 @@
 //! | blocks its core while the metrics are borrowed | copies the metrics at once |
 //! | names a leader in `current_leader` even without a quorum | tracks the quorum separately |
 //! | means *unknown*, not *failed*, by `LogEntryDiscarded` | proposes the same txn again under the same number |
+//! | trusts the `leader_commit` of any request, never lowers it, and renews the lease | commits early with a local request, but only after a fresh notice from a live leader |
+//! | reports the leader's own entries in the metric `replication` only after their sync | takes all durable positions from that metric |
 
 mod audit_log;
 pub mod clock;
@@ -71,6 +75,7 @@ mod config;
 mod core;
 mod counters;
 mod disk;
+mod early_commit;
 mod election;
 mod fence;
 #[doc(hidden)]
@@ -80,6 +85,7 @@ mod history;
 mod leader;
 mod liveness;
 pub mod log;
+mod merger;
 mod network;
 mod panics;
 mod proposer;

@@ -106,6 +106,11 @@ impl Command {
         Ok(())
     }
 
+    /// See [`CheckedCommand::has_only_uses`]. False before the check, and after apply.
+    pub(crate) fn has_only_uses(&self) -> bool {
+        self.checked.lock().as_ref().is_some_and(CheckedCommand::has_only_uses)
+    }
+
     /// Takes the kept result, or checks the bytes.
     pub(crate) fn take_checked(&self) -> Result<CheckedCommand, CommandError> {
         if let Some(checked) = self.checked.lock().take() {

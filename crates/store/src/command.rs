@@ -77,6 +77,13 @@ impl CheckedCommand {
         let op = parse_op(command.op.ok_or(Fatal::UnknownOperation)?)?;
         Ok(CheckedCommand { time: TimeMs(command.time_ms), op })
     }
+
+    /// Whether this is a batch with txns, none of which writes a record.
+    pub fn has_only_uses(&self) -> bool {
+        let is_use =
+            |txn: &ParsedTxn| txn.content.as_ref().is_ok_and(|it| it.update.writes.is_empty());
+        matches!(&self.op, ParsedCommand::Batch { txns, .. } if !txns.is_empty() && txns.iter().all(is_use))
+    }
 }
 
 pub(crate) enum ParsedCommand {

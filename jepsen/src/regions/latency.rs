@@ -16,6 +16,8 @@ use crate::system::block_on;
 const RATIO_MAX: f64 = 1.10;
 /// The limit for the median Encrypt beside the leader.
 const ROUND_TRIPS_MAX: f64 = 1.2;
+/// The limit for the median Encrypt in any region, under the goal `region` at the distance [`FAR`].
+const FAR_ROUND_TRIPS_MAX: f64 = 1.15;
 /// Lasts beyond the client's second survey, in case that a busy machine has spoilt the first.
 const CALLS_UNTIL_MOVE_MAX: usize = 500;
 /// The length of one measurement of a pair.
@@ -81,7 +83,7 @@ pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
         let places = &places[..topology.regions().min(places.len())];
         let mut rows: Vec<_> = places
             .iter()
-            .map(|(_, place)| format!("{topology} | `{}` | {place}", placement.goal))
+            .map(|(_, place)| (format!("{topology} | `{}` | {place}", placement.goal), true))
             .collect();
         for round_trip in round_trips {
             cluster.network.set_distance(*round_trip)?;
@@ -99,11 +101,16 @@ pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
                 .map(|(region, clients)| start_probes(&cluster, *region, clients))
                 .collect();
             sleep(Duration::from_secs(job.count.into()));
-            for (row, probes) in rows.iter_mut().zip(probes) {
-                *row += &format!(" | {}", cell(&probes.finish()?));
+            for ((row, passes), probes) in rows.iter_mut().zip(probes) {
+                let samples = probes.finish()?;
+                *row += &format!(" | {}", cell(&samples));
+                if *round_trip == FAR && topology.regions() == 3 {
+                    *passes = percentile_ms(&samples, 50)
+                        <= FAR_ROUND_TRIPS_MAX * FAR.as_secs_f64() * 1e3;
+                }
             }
         }
-        job.rows.extend(rows.into_iter().map(|row| (row, true)));
+        job.rows.extend(rows);
     }
     Ok(())
 }

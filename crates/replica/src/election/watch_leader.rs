@@ -49,7 +49,7 @@ impl Core {
     }
 
     /// Waits until the current vote differs from `vote`.
-    async fn wait_for_vote_change(&self, vote: Vote) {
+    pub(crate) async fn wait_for_vote_change(&self, vote: Vote) {
         let mut metrics = self.raft.server_metrics();
         while metrics.borrow_watched().vote == vote {
             if metrics.changed().await.is_err() {
@@ -150,7 +150,7 @@ async fn watch_once(
     };
     let sent_at = Instant::now();
     let first = async {
-        let mut responses = client.watch_leader(WatchLeaderRequest {}).await?.into_inner();
+        let mut responses = client.watch_leader(WatchLeaderRequest::default()).await?.into_inner();
         let first = responses.message().await?;
         Ok::<_, Status>((first, responses))
     };

@@ -94,11 +94,14 @@ fn has_closed_gaps(core: &Core) -> bool {
     core.snapshots.has_gaps() && core.applied.history().missing.is_empty()
 }
 
-/// Sends heartbeats while this node leads, and keeps the quorum monitor up to date. Runs until Raft
-/// stops.
+/// Sends heartbeats while this node leads, and keeps the quorum monitor and the pace up to date. Runs
+/// until Raft stops.
 pub(crate) async fn send_heartbeats(core: Arc<Core>) {
     let every = Duration::from_millis(core.config.heartbeat_ms);
+    let mut appends = 0;
     while !core.is_stopped() {
+        let earlier = std::mem::replace(&mut appends, core.counters.appends.get());
+        core.adjust_pace(appends - earlier, every);
         core.quorum.update(core.quorum_acked(), Instant::now());
         let leads = core.raft.server_metrics().borrow_watched().state.is_leader();
         let is_fenced = core.readiness.fence().is_some();

@@ -5,6 +5,7 @@
 //! timestamp is the *cluster time*, the lower median of the voters' clocks, so that apply reads no
 //! local clock.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_proto::peer::{
@@ -17,22 +18,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 
 use crate::core::Core;
+use crate::merger::{AppliedCommand, WriteError};
 use crate::network::{PeerCaller, check};
-use crate::types::{ApplyReply, Command, RaftId, Types};
-
-/// Why the leader cannot confirm a write.
-#[derive(Debug)]
-pub(crate) enum WriteError {
-    /// Contains the Raft id of the known leader, or 0.
-    NotLeader(RaftId),
-    /// Nothing was appended, or the outcome is unknown. The caller should retry.
-    Unavailable(String),
-}
-
-pub(crate) struct AppliedCommand {
-    pub(crate) log_index: u64,
-    pub(crate) reply: ApplyReply,
-}
+use crate::types::{ApplyReply, Command, Types};
 
 impl Core {
     /// Timestamps and replicates a command, and returns the result of apply.
@@ -45,8 +33,14 @@ impl Core {
         caller: Option<PeerCaller>,
     ) -> Result<AppliedCommand, WriteError> {
         let _gate = self.gate.read().await;
-        check(caller.as_ref())
-            .map_err(|status| WriteError::Unavailable(status.message().to_owned()))?;
+        check_caller(caller.as_ref())?;
+        self.write_within_gate(op).await
+    }
+
+    pub(super) async fn write_within_gate(
+        &self,
+        op: command::Op,
+    ) -> Result<AppliedCommand, WriteError> {
         let command = self.timestamp_command(op)?;
         self.counters.appends.increment();
         match self.raft.client_write(command).await {
@@ -75,11 +69,16 @@ impl Core {
         };
         let feature_level = self.applied.read(|content| content.state.feature_level());
         let command = proto::Command { feature_level, time_ms, op: Some(op) };
-        Command::encode(command).map_err(|fatal| WriteError::Unavailable(fatal.to_string()))
+        let command =
+            Command::encode(command).map_err(|fatal| WriteError::Unavailable(fatal.to_string()))?;
+        if !command.has_only_uses() {
+            self.peers.pace.hurry();
+        }
+        Ok(command)
     }
 
     pub(crate) async fn handle_propose(
-        &self,
+        self: &Arc<Self>,
         request: ProposeRequest,
         caller: Option<PeerCaller>,
     ) -> ProposeResponse {
@@ -96,6 +95,7 @@ impl Core {
             None => Err(WriteError::Unavailable(
                 "this node does not know the proposed operation".into(),
             )),
+            Some(command::Op::Batch(batch)) => self.write_batch(batch, caller).await,
             Some(op) => self.write_command(op, caller).await,
         };
         let result = match result {
@@ -129,6 +129,10 @@ impl Core {
         };
         ReadIndexResponse { result: Some(result) }
     }
+}
+
+pub(super) fn check_caller(caller: Option<&PeerCaller>) -> Result<(), WriteError> {
+    check(caller).map_err(|status| WriteError::Unavailable(status.message().to_owned()))
 }
 
 fn to_write_error(error: RaftError<Types, ClientWriteError<Types>>) -> WriteError {

@@ -206,6 +206,14 @@ impl MemoryLog {
         ReadPlan { start, disk, recent, removals: self.removals }
     }
 
+    /// The durable entries after the committed one. Empty if the first of them is not cached.
+    pub(super) fn durable_uncommitted(&self) -> impl Iterator<Item = &Entry> {
+        let next = self.meta.committed.map_or(0, |committed| committed.index + 1);
+        let count = self.slots_end().saturating_sub(next) as usize;
+        let first = self.recent.len().checked_sub(count).unwrap_or(self.recent.len());
+        self.recent.range(first..).take_while(|it| it.append <= self.durable).map(|it| &it.entry)
+    }
+
     fn slots_end(&self) -> u64 {
         self.slots_from + self.slots.len() as u64
     }

@@ -34,7 +34,7 @@ use super::memory::MemoryLog;
 use super::read::OpenFiles;
 use super::replay::{ReplayError, segment_numbers};
 use super::tail::LogTail;
-use super::writer::{Backlog, DoneSender, WRITER, WriteRequest, Writer};
+use super::writer::{Backlog, DoneSender, QueuedWrite, WRITER, WriteRequest, Writer};
 use crate::codec::ENTRY_BYTES_MAX;
 use crate::disk::DiskMac;
 use crate::rollback::DurablePosition;
@@ -64,7 +64,7 @@ struct Inner {
     tail: Arc<LogTail>,
     entry_bytes_max: usize,
     /// Taken when the log closes.
-    requests: Option<Sender<WriteRequest>>,
+    requests: Option<Sender<QueuedWrite>>,
     writer: Option<JoinHandle<()>>,
 }
 
@@ -82,7 +82,11 @@ impl MacWriter {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.requests.take();
+        if let Some(requests) = self.requests.take() {
+            let committed = self.memory.lock().meta().committed;
+            // The writer may have stopped.
+            let _ = requests.send(QueuedWrite { request: WriteRequest::Close, committed });
+        }
         self.mac.close();
         self.allocator.close();
         if let Some(writer) = self.writer.take() {
@@ -292,7 +296,10 @@ impl LogStore {
 
     fn queue(&self, request: WriteRequest) -> io::Result<()> {
         let requests = self.inner.requests.as_ref();
-        let sent = requests.is_some_and(|requests| requests.send(request).is_ok());
+        // Sent under the lock, so that the commit index in the queue never falls.
+        let memory = self.memory();
+        let queued = QueuedWrite { request, committed: memory.meta().committed };
+        let sent = requests.is_some_and(|requests| requests.send(queued).is_ok());
         if sent { Ok(()) } else { Err(io::Error::other("the Raft log's writer has stopped")) }
     }
 
@@ -326,7 +333,7 @@ impl RaftLogStorage<Types> for LogStore {
         let mut memory = self.memory();
         memory.check_healthy()?;
         memory.set_committed(committed);
-        self.queue(WriteRequest::Committed(committed))
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -371,7 +378,8 @@ impl RaftLogStorage<Types> for LogStore {
         let entries = sized.iter().map(|(entry, _)| entry.clone()).collect();
         let number = memory.append(sized);
         self.inner.backlog.add(total);
-        // Queued under the lock, so that the queue has the operations in the order of the bounds.
+        // openraft makes one change at a time, so the queue has them in the order of the bounds.
+        drop(memory);
         self.queue(WriteRequest::Append { entries, bytes: total, number, flushed: callback })
     }
 
@@ -402,6 +410,7 @@ impl RaftLogStorage<Types> for LogStore {
         let mut memory = self.memory();
         memory.check_healthy()?;
         memory.purge(upto);
+        drop(memory);
         let (done, _) = oneshot::channel();
         self.queue(WriteRequest::Purge { upto, done })
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::memory::MemoryLog;
-use crate::types::LogId;
+use crate::types::{Entry, LogId, Vote};
 
 /// Appends within this time share a sample.
 const RESOLUTION: Duration = Duration::from_millis(10);
@@ -34,6 +34,18 @@ impl LogTail {
     /// Includes entries that are not durable yet.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
         self.memory.lock().bounds().last
+    }
+
+    /// The end of the durable entries that follow the committed one, and all meet `condition`.
+    /// `None` unless `vote` is the durable vote.
+    pub(crate) fn durable_while(
+        &self,
+        vote: Vote,
+        condition: impl Fn(&Entry) -> bool,
+    ) -> Option<LogId> {
+        let memory = self.memory.lock();
+        let last = memory.durable_uncommitted().take_while(|entry| condition(entry)).last()?;
+        (memory.meta().vote == Some(vote)).then_some(last.log_id)
     }
 
     /// The age of the first entry after `matched`. A follower without `matched` has not answered

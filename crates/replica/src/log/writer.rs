@@ -20,7 +20,7 @@ use super::format::record::LogChange;
 use super::journal::Journal;
 use super::memory::{AppendNumber, MemoryLog};
 use crate::disk::DiskMac;
-use crate::histogram::Histogram;
+use crate::histogram::{Histogram, MovingAverage};
 use crate::panics::catch_panic;
 use crate::rollback::DurablePosition;
 use crate::types::{Entry, Flushed, LogId, Vote};
@@ -33,7 +33,13 @@ const COMMIT_BYTES_MAX: usize = 2 << 20;
 /// Tells a caller that its request is durable.
 pub(super) type DoneSender = oneshot::Sender<io::Result<()>>;
 
-/// A queued write.
+pub(super) struct QueuedWrite {
+    pub(super) request: WriteRequest,
+    /// Raft's commit index travels with the next request, which saves waking the thread. Losing the
+    /// value only means more catching up after a restart.
+    pub(super) committed: Option<LogId>,
+}
+
 pub(super) enum WriteRequest {
     Append {
         entries: Vec<Entry>,
@@ -54,8 +60,8 @@ pub(super) enum WriteRequest {
         vote: Vote,
         done: DoneSender,
     },
-    /// Written with the next commit. Losing the value only means more catching up after a restart.
-    Committed(Option<LogId>),
+    /// The last request.
+    Close,
     /// Forces a commit, so that the log ends with a MAC under the current key.
     Mac {
         done: DoneSender,
@@ -69,6 +75,7 @@ pub(crate) struct Backlog {
     shrank: Notify,
     /// The durations of the durable writes.
     pub(crate) write_times: Histogram,
+    pub(crate) write_time: MovingAverage,
 }
 
 impl Backlog {
@@ -83,6 +90,11 @@ impl Backlog {
     fn take(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shrank.notify_waiters();
+    }
+
+    /// Resolves after the first write that ends after this call.
+    pub(crate) fn next_write(&self) -> impl Future<Output = ()> {
+        self.shrank.notified()
     }
 
     /// Waits until no more than `max` bytes are queued.
@@ -102,7 +114,7 @@ pub(super) struct Writer {
     pub(super) memory: Arc<Mutex<MemoryLog>>,
     pub(super) durable: Arc<DurablePosition>,
     pub(super) backlog: Arc<Backlog>,
-    pub(super) requests: Receiver<WriteRequest>,
+    pub(super) requests: Receiver<QueuedWrite>,
     pub(super) mac: Arc<DiskMac>,
     /// A new committed log id, to be written with the next commit.
     pub(super) committed: Option<Option<LogId>>,
@@ -137,7 +149,7 @@ impl Writer {
     fn next_group(&mut self) -> Option<CommitGroup> {
         let mut group = CommitGroup::default();
         loop {
-            let request = if group.waiters.is_empty() {
+            let QueuedWrite { request, committed } = if group.waiters.is_empty() {
                 self.requests.recv().ok()?
             } else {
                 match self.requests.try_recv() {
@@ -145,6 +157,9 @@ impl Writer {
                     Err(TryRecvError::Empty | TryRecvError::Disconnected) => return Some(group),
                 }
             };
+            if committed != self.committed.unwrap_or(self.journal.durable().committed) {
+                self.committed = Some(committed);
+            }
             self.take(request, &mut group);
             if group.bytes >= COMMIT_BYTES_MAX {
                 return Some(group);
@@ -161,10 +176,7 @@ impl Writer {
                 group.waiters.push(Waiter::Flushed(flushed));
                 return;
             }
-            WriteRequest::Committed(committed) => {
-                self.committed = Some(committed);
-                return;
-            }
+            WriteRequest::Close => return,
             WriteRequest::Mac { done } => {
                 // The journal skips an empty commit, so repeat the committed log id as content.
                 self.committed.get_or_insert(self.journal.durable().committed);
@@ -231,7 +243,9 @@ impl Writer {
         };
         let began = Instant::now();
         let outcome = catch_panic(WRITER, commit);
-        self.backlog.write_times.observe(began.elapsed());
+        let duration = began.elapsed();
+        self.backlog.write_times.observe(duration);
+        self.backlog.write_time.observe(duration);
         outcome.unwrap_or_else(|panic| Err(io::Error::other(panic)))
     }
 }

@@ -18,6 +18,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+use super::pace::Pace;
 use super::round_trips::RoundTrips;
 use crate::config::ReplicaConfig;
 use crate::histogram::Histogram;
@@ -56,6 +57,7 @@ pub(crate) struct Peers {
     /// The round trips of AppendEntries, by the name of the peer.
     round_trips: Mutex<BTreeMap<String, Arc<RoundTrips>>>,
     pub(crate) voter_space: VoterSpace,
+    pub(crate) pace: Arc<Pace>,
 }
 
 impl Peers {
@@ -68,6 +70,7 @@ impl Peers {
             silent: Mutex::default(),
             round_trips: Mutex::default(),
             voter_space: VoterSpace::default(),
+            pace: Arc::default(),
         }
     }
 

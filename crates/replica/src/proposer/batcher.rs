@@ -29,7 +29,7 @@ use crate::types::RaftId;
 
 /// Enough for two round trips of 400 ms, at every pace of [`Batcher::batch_delay`]. So no txn waits
 /// for an earlier response.
-const BATCHES_IN_FLIGHT_MAX: usize = 100;
+const BATCHES_IN_FLIGHT_MAX: usize = 128;
 /// A batch with this many txns is sent without delay, even while other batches are in flight.
 const SEND_NOW_TXNS: usize = 64;
 /// The longest pause between two batches while a batch is in flight. Many small batches are

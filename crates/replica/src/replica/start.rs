@@ -19,6 +19,7 @@ use crate::config::{ConfigError, ReplicaConfig};
 use crate::core::Core;
 use crate::counters::Counters;
 use crate::disk::{DiskMac, FileError, OnFile, REMEDY, Reserve, create_dir};
+use crate::early_commit::commit_early;
 use crate::election::{run_election_timer, watch_leaders};
 use crate::history::{fetch_history, keep_history_verified};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
@@ -151,6 +152,7 @@ impl Replica {
             fetch_failure: parking_lot::Mutex::default(),
             saved_boundaries: parking_lot::Mutex::default(),
             outlines_outdated: Notify::new(),
+            merger: parking_lot::Mutex::default(),
         });
         // Not earlier: until the end of the replay, the newest audit entries seem to be free space.
         adjust_reserve(&core).await;
@@ -181,6 +183,7 @@ impl Replica {
         let checks = run_startup_checks(core.clone(), position, last_log_index);
         let aborted = vec![
             spawn_loop(core, "the check of disk and state", checks),
+            spawn_loop(core, "the early commit", commit_early(core.clone())),
             spawn_loop(core, "the hashing of the state", hash_checkpoints(core.clone())),
             spawn_loop(core, "the scrub of the audit log", keep_history_verified(core.clone())),
             spawn_loop(core, "the fetch of the audit history", fetch_history(core.clone())),
@@ -218,6 +221,10 @@ fn open(
     let reserve = Reserve::open(&config.data_dir);
     // The lock of the log also keeps a second process away from the other files.
     let locked = lock_log_dir(&log_dir, owner)?;
+    let locked = match &config.log_filter {
+        Some(filter) => filter(locked),
+        None => locked,
+    };
     let (log, loaded) = std::thread::scope(|scope| {
         let log =
             scope.spawn(|| LogStore::open_locked(locked.clone(), &log_dir, owner, mac.clone()));

@@ -7,6 +7,7 @@
 //! - Requests that a follower forwards to the leader: `propose`, `read_index`, `add_learner`,
 //!   `change_members`.
 //! - `watch_leader`: a stream that a follower keeps open, to notice the leader's death at once.
+//!   A second one carries the notices for [`crate::early_commit`].
 //! - `get_peer_position`: the highest vote and log end seen from a node in its earlier runs. A
 //!   starting node asks in order to detect a rollback of its disk.
 //! - `get_checkpoint`: this replica's state digests at a checkpoint entry of the log, for
@@ -52,6 +53,7 @@ use self::sender::{check_sender, malformed};
 use self::snapshot::receive_snapshot;
 use crate::codec;
 use crate::core::Core;
+use crate::early_commit::stream_notices;
 use crate::history::check_own_history;
 use crate::network::{MESSAGE_BYTES_MAX, PeerCaller, check};
 use crate::tasks::run_blocking;
@@ -186,13 +188,19 @@ impl Replication for ReplicationService {
         &self,
         request: Request<WatchLeaderRequest>,
     ) -> Result<Response<Self::WatchLeaderStream>, Status> {
-        self.accept(request)?;
+        let caller = PeerCaller::of(&request);
+        let WatchLeaderRequest { durable_for } = self.accept(request)?;
         let core = self.core.clone();
         if core.is_stopped() {
             return Err(Status::unavailable("this node is stopping"));
         }
         let stopped = async move { core.until_stopped().await };
         let core = self.core.clone();
+        if durable_for != 0 {
+            return Ok(Response::new(
+                stream_notices(core, durable_for, caller).take_until(stopped).boxed(),
+            ));
+        }
         let mut ticks = tokio::time::interval(Duration::from_millis(core.config.heartbeat_ms));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let reports = IntervalStream::new(ticks).map(move |_| Ok(leader_report(&core)));
@@ -313,6 +321,7 @@ fn leader_report(core: &Core) -> WatchLeaderResponse {
         term: metrics.current_term,
         quorum_age_ms: core.quorum_acked().and_then(age_ms),
         full_voters: core.full_voters(),
+        durable_elsewhere: None,
     }
 }
 

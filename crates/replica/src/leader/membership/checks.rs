@@ -149,7 +149,7 @@ pub(super) fn parse_guards(wire: &[Guard]) -> Result<Guards, MembershipChangeErr
 }
 
 /// Whether no change of Raft's configuration is under way.
-pub(super) fn is_membership_stable(metrics: &RaftMetrics) -> bool {
+pub(crate) fn is_membership_stable(metrics: &RaftMetrics) -> bool {
     let effective = &metrics.membership_config;
     effective.get_joint_config().len() == 1
         && effective.log_id() == metrics.committed_membership_config.log_id()

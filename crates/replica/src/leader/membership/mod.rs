@@ -22,4 +22,5 @@ mod checks;
 mod learners;
 mod voters;
 
+pub(crate) use self::checks::is_membership_stable;
 pub(crate) use self::voters::is_well_formed;

@@ -20,7 +20,7 @@ use super::checks::{
 use crate::codec::NODES_MAX;
 use crate::core::{Core, RaftMetrics};
 use crate::leader::error::MembershipError;
-use crate::leader::write::WriteError;
+use crate::merger::WriteError;
 use crate::network::{PeerCaller, check};
 use crate::types::{LogId, Membership, Payload, RaftId};
 

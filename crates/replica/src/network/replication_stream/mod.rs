@@ -13,6 +13,7 @@
 #[cfg(test)]
 mod session_tests;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,11 +25,12 @@ use openraft::errors::{RPCError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, Streaming};
 
 use super::client::{APPEND_BYTES, PeerNetwork, SentRange, encode_within};
-use crate::types::Types;
+use super::pace::{Hold, Pace};
+use crate::types::{RaftId, Types};
 
 /// The number of requests in flight. A larger window would only split the entries into smaller
 /// requests.
@@ -36,10 +38,8 @@ const WINDOW: usize = 4;
 /// After this wait, a request leaves although the window is full. [`RESPONSE_TIMEOUT`] bounds the
 /// number of such requests.
 const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
-/// The wait for a follower with at least [`DISTANT_ROUND_TRIP`]. Its window is full because of the
-/// distance, and not because of load.
+/// The wait for a distant follower, whose window is not full because of load.
 const DISTANT_WINDOW_WAIT_MAX: Duration = Duration::from_millis(1);
-const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(8);
 /// How long a commit notice waits for the next entries, which carry the same commit index. Sent at
 /// once, the notice wakes both followers before the client gets its response. With more than 2 ms,
 /// followers lag so much that their requests read outdated records.
@@ -96,7 +96,11 @@ where
             }
             SessionState::NeedsStream(mut input) => {
                 let next = input.next().await?;
-                let input = join_commit_notices(iter([next]).chain(input));
+                let input = pace_requests(
+                    iter([next]).chain(input),
+                    network.peers.pace.clone(),
+                    network.target,
+                );
                 match ReplicationStream::open(network, input.boxed()).await {
                     Ok(open) => Box::new(open),
                     Err(error) => return Some((Err(error.into()), SessionState::Ended)),
@@ -176,7 +180,11 @@ impl ReplicationStream {
             Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
             Err(elapsed) => return Some(Err(Unreachable::new(&elapsed).into())),
         };
-        self.network.round_trips.observe(sent.sent_at.elapsed());
+        let round_trip = sent.sent_at.elapsed();
+        self.network.round_trips.observe(round_trip);
+        if sent.range.prev != sent.range.last {
+            self.network.round_trips.appends.observe(round_trip);
+        }
         Some(self.network.process_append_response(response, sent.range).map_err(RPCError::from))
     }
 }
@@ -194,9 +202,9 @@ struct RequestSender {
 
 impl RequestSender {
     async fn next(&mut self) -> Option<proto::AppendEntriesRequest> {
-        let wait_max = match self.network.round_trips.shortest(Instant::now().into_std()) {
-            Some(round_trip) if round_trip >= DISTANT_ROUND_TRIP => DISTANT_WINDOW_WAIT_MAX,
-            _ => WINDOW_WAIT_MAX,
+        let wait_max = match self.network.round_trips.is_distant(Instant::now().into_std()) {
+            true => DISTANT_WINDOW_WAIT_MAX,
+            false => WINDOW_WAIT_MAX,
         };
         // End the request body together with the session. The transport keeps an unfinished body
         // alive, and `input` with its handle of the log.
@@ -232,21 +240,32 @@ impl RequestSender {
     }
 }
 
-/// Drops a request without entries if another request follows within [`COMMIT_NOTICE_DELAY`]. The
-/// later request begins after the same entry and has the same or a higher commit index, so openraft
-/// accepts its response for both requests.
-fn join_commit_notices(
+/// Applies the follower's hold. openraft collects the entries while nobody takes its next request.
+///
+/// Also drops a request without entries if another follows in time. The later one begins after the
+/// same entry and has the same or a higher commit index, so openraft accepts its response for both.
+fn pace_requests(
     input: impl Stream<Item = Request> + Send + Unpin + 'static,
+    pace: Arc<Pace>,
+    follower: RaftId,
 ) -> impl Stream<Item = Request> + Send {
-    unfold(input.fuse(), |mut input| async move {
+    unfold((input.fuse(), pace), move |(mut input, pace)| async move {
+        pace.wait(follower, Hold::Entries, Instant::now()).await;
         let mut request = input.next().await?;
-        let deadline = Instant::now() + COMMIT_NOTICE_DELAY;
-        while request.entries.is_empty()
-            && let Ok(Some(next)) = timeout_at(deadline, input.next()).await
-        {
-            request = next;
+        if request.entries.is_empty() {
+            let since = Instant::now();
+            let delay = async {
+                pace.wait(follower, Hold::CommitNotices, since).await;
+                sleep_until(since + COMMIT_NOTICE_DELAY).await;
+            };
+            let mut in_time = pin!(input.by_ref().take_until(delay));
+            while request.entries.is_empty()
+                && let Some(next) = in_time.next().await
+            {
+                request = next;
+            }
         }
-        Some((request, input))
+        Some((request, (input, pace)))
     })
 }
 
@@ -297,7 +316,8 @@ mod tests {
             request(9, 9, 8),
         ];
         let sent =
-            join_commit_notices(iter(given).chain(futures::stream::pending()).boxed()).take(3);
+            pace_requests(iter(given).chain(futures::stream::pending()).boxed(), Arc::default(), 2)
+                .take(3);
         let commit = |request: &Request| request.leader_commit.map(|id| id.index);
         let sent: Vec<_> = sent.map(|it| (it.entries.len(), commit(&it))).collect().await;
         assert_eq!(sent, [(2, Some(4)), (2, Some(6)), (0, Some(8))]);

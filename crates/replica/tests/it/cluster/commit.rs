@@ -173,3 +173,29 @@ async fn a_clock_two_years_ahead_moves_nothing() {
         assert!(time_ms.abs_diff(begun) < 60_000, "cluster time {time_ms}, not about {begun}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_of_busy_nodes_share_an_entry_and_keep_their_own_outcomes() {
+    let cluster = Cluster::initialized(3, |_| {}).await;
+    cluster.commit(1, 7).await;
+    // Every fourth txn requires that the record 7 is absent.
+    let propose = async |number: u64| {
+        let node = cluster.node(number % 3 + 1);
+        let mut body = common::use_body(number, node.own_clock_ms());
+        body.guards.insert(record(7 + number % 4), None);
+        let outcome = node.propose(body, soon()).await.unwrap();
+        assert_eq!(matches!(outcome, TxnOutcome::Conflict { .. }), number.is_multiple_of(4));
+    };
+    common::eventually("two nodes share a log entry", async || {
+        for _ in 0..20 {
+            futures::future::join_all((0..12).map(propose)).await;
+        }
+        cluster.converge().await;
+        let chain = all_chain_entries(cluster.node(1));
+        chain
+            .array_windows()
+            .any(|[a, b]| a.log_index == b.log_index && a.session != b.session)
+            .then_some(())
+    })
+    .await;
+}

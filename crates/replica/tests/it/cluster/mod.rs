@@ -4,6 +4,7 @@ mod archive;
 mod commit;
 mod disk;
 mod distance;
+mod early_commit;
 mod elections;
 mod fence;
 mod history;

@@ -1,6 +1,7 @@
 //! A cluster in one process: real replicas over real files, and real gRPC over loopback sockets
 //! whose links can be cut one by one.
 
+pub mod disk;
 pub mod links;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use self::disk::{Disk, Syncs};
 use self::links::Links;
 
 pub const DOMAIN: [u8; 16] = [0xd0; 16];
@@ -36,6 +38,7 @@ pub struct Node {
 pub struct Cluster {
     dir: tempfile::TempDir,
     pub links: Arc<Links>,
+    pub disks: BTreeMap<u64, Arc<Disk>>,
     pub nodes: BTreeMap<u64, Node>,
     host: Ipv4Addr,
     ports: BTreeMap<u64, TcpSocket>,
@@ -67,9 +70,9 @@ impl Cluster {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let dir = tempfile::tempdir_in(parent).unwrap();
-        let (links, nodes, ports) = Default::default();
+        let (links, disks, nodes, ports) = Default::default();
         let host = random_loopback_address();
-        Cluster { dir, links, nodes, host, ports, tweak, snapshot_every: SNAPSHOT_EVERY }
+        Cluster { dir, links, disks, nodes, host, ports, tweak, snapshot_every: SNAPSHOT_EVERY }
     }
 
     pub fn data_dir(&self, id: u64) -> PathBuf {
@@ -83,9 +86,16 @@ impl Cluster {
         let listener =
             eventually("the port is free", async || TcpListener::bind(address).await.ok()).await;
         let dir = self.data_dir(id);
+        let disk = self.disks.entry(id).or_default().clone();
         // A log closes a moment after its replica was shut down.
         let replica = eventually("the node starts", async || {
-            let config = self.config(id, &dir);
+            let mut config = self.config(id, &dir);
+            let disk = disk.clone();
+            config.log_filter = Some(Arc::new(move |dir| {
+                // Only with the lock is it certain that the writer of a crashed node has ended.
+                disk.set(Syncs::Work);
+                disk.wrap(dir)
+            }));
             let dialer = self.links.dialer(id);
             Replica::start(config, dialer)
                 .await
@@ -120,6 +130,17 @@ impl Cluster {
             node.server.abort();
         }
         self.links.isolate(id, false);
+    }
+
+    /// Stops a node as a power loss does, without the log's unsynced writes.
+    pub async fn crash(&mut self, id: u64) {
+        self.links.isolate(id, true);
+        self.disks[&id].set(Syncs::AreLost);
+        self.stop(id).await;
+    }
+
+    pub fn heal_disks(&self) {
+        self.disks.values().for_each(|disk| disk.set(Syncs::Work));
     }
 
     pub fn node(&self, id: u64) -> &Replica {
@@ -177,6 +198,7 @@ impl Cluster {
 /// appears in a directory that is being removed.
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.heal_disks();
         let moved = self.dir.path().with_extension("ended");
         if std::fs::rename(self.dir.path(), &moved).is_ok() {
             let _ = std::fs::remove_dir_all(moved);
@@ -235,6 +257,11 @@ pub fn body(number: u64, now_ms: u64) -> TxnBody {
     let write = Write::put(record, number.to_be_bytes().repeat(16)).under(parent);
     let uses = vec![RecordUse { record, operation: number as u32 }];
     TxnBody { writes: vec![write], uses, ..TxnBody::new(now_ms, encrypted_entry(number)) }
+}
+
+/// A txn that writes no record, like an Encrypt.
+pub fn use_body(number: u64, now_ms: u64) -> TxnBody {
+    TxnBody { writes: Vec::new(), ..body(number, now_ms) }
 }
 
 pub async fn commit(node: &Replica, number: u64) -> Revision {

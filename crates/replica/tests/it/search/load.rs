@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use conclave_proto::audit::ChainEntry;
@@ -12,7 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::trace::{RareState, Trace};
-use crate::common::{body, number_of};
+use crate::common::disk::{Disk, marker};
+use crate::common::{body, number_of, use_body};
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Coprime to each number of nodes, so that all nodes get reads.
@@ -33,6 +34,10 @@ pub enum Outcome {
 pub struct Load {
     /// The running nodes.
     pub nodes: Mutex<BTreeMap<u64, Replica>>,
+    pub disks: Mutex<BTreeMap<u64, Arc<Disk>>>,
+    /// The smallest majority that the voters may have now.
+    pub majority: AtomicUsize,
+    txns_per_write: u64,
     pub trace: Arc<Trace>,
     /// By the number in the audit entry.
     outcomes: Mutex<Vec<Outcome>>,
@@ -41,9 +46,9 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn new(trace: Arc<Trace>) -> Self {
-        let (nodes, outcomes, acknowledged) = Default::default();
-        Self { nodes, trace, outcomes, acknowledged }
+    pub fn new(trace: Arc<Trace>, txns_per_write: u64) -> Self {
+        let (nodes, disks, majority, outcomes, acknowledged) = Default::default();
+        Self { nodes, disks, majority, txns_per_write, trace, outcomes, acknowledged }
     }
 
     /// Writes and reads through the nodes in turn, for as long as `faults` runs. The open calls end
@@ -102,8 +107,13 @@ impl Load {
     pub async fn write(&self, node: &Replica, deadline: Instant) -> bool {
         let number = self.begin();
         let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
-        let outcome = match node.propose(body(number, now_ms), deadline).await {
+        let make = if number.is_multiple_of(self.txns_per_write) { body } else { use_body };
+        let mut txn = make(number, now_ms);
+        txn.audit.ciphertext = marker(number);
+        let outcome = match node.propose(txn, deadline).await {
             Ok(TxnOutcome::Committed(revision)) => {
+                let copies = self.disks.lock().values().filter(|it| it.has_synced(number)).count();
+                assert!(copies >= self.majority.load(Relaxed), "txn {number} is on {copies} disks");
                 self.acknowledged.fetch_max(revision.log_index.0, Relaxed);
                 Outcome::Committed { log_index: revision.log_index.0, position: revision.position }
             }

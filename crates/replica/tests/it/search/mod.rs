@@ -3,7 +3,8 @@
 //! Each seed has a [`plan`] of rounds. A round stacks a few faults under a light [`load`], and ends
 //! with a *quiet check*: the links heal, the load stops, and every member must commit and apply the
 //! whole log. Under load, the next snapshot would free a follower that is stuck. At the end, every
-//! audit chain must have each acknowledged transaction exactly once.
+//! audit chain must have each acknowledged transaction exactly once. Each one must also be synced
+//! on a majority of the disks at the moment of its acknowledgement.
 //!
 //! [`Seeds`] has the variables that choose other seeds. A seed repeats its steps but not their
 //! timing, so turn each find into a scripted test.

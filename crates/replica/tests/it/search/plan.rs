@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use conclave_crypto::{Entropy, SeededEntropy};
 
+use crate::common::disk::Syncs;
+
 const PAUSE_MS_MAX: u64 = 2_500;
+/// One way. Enough for followers to commit early.
+const DISTANCE: Duration = Duration::from_millis(15);
 
 pub struct Plan {
     pub nodes: u64,
@@ -12,6 +16,10 @@ pub struct Plan {
     /// As in a failback, the first node begins alone and busy, and the others join over this round
     /// trip.
     pub join_round_trip: Option<Duration>,
+    /// The one-way latency of healthy links.
+    pub distance: Duration,
+    /// One txn of this many writes a record, and the others only use one.
+    pub txns_per_write: u64,
     pub rounds: Vec<Round>,
 }
 
@@ -46,6 +54,9 @@ pub enum Step<Node> {
         to: Node,
     },
     Restart(Node),
+    SetSyncs(Node, Syncs),
+    /// Restarts a node without the unsynced writes of its log.
+    Crash(Node),
     ChangeDiskKey(Node),
     /// Adds a node, or removes this one.
     ChangeMembers(Node),
@@ -55,6 +66,7 @@ impl Plan {
     /// A plan with fewer rounds is a prefix of one with more.
     pub fn new(seed: u64, rounds: usize) -> Self {
         let mut dice = Dice(SeededEntropy::from_number(seed));
+        let mut disk_dice = Dice(SeededEntropy::from_number(!seed));
         let nodes = [3, 3, 5][dice.below(3) as usize];
         let snapshot_every = [20, 300, 20_000, 20_000][dice.below(4) as usize];
         // So long that even a slow machine has more entries in flight than a new voter may lack.
@@ -63,7 +75,9 @@ impl Plan {
             nodes,
             snapshot_every,
             join_round_trip: seed.is_multiple_of(4).then_some(round_trip),
-            rounds: (0..rounds).map(|_| dice.round()).collect(),
+            distance: if seed % 2 == 1 { DISTANCE } else { Duration::ZERO },
+            txns_per_write: if seed % 2 == 1 { 16 } else { 1 },
+            rounds: (0..rounds).map(|_| disk_dice.add_disk_faults(dice.round())).collect(),
         }
     }
 }
@@ -82,6 +96,8 @@ impl Step<usize> {
             Self::Compact(node) => Step::Compact(node.map(id)),
             Self::TransferLeadership { to } => Step::TransferLeadership { to: id(to) },
             Self::Restart(node) => Step::Restart(id(node)),
+            Self::SetSyncs(node, syncs) => Step::SetSyncs(id(node), syncs),
+            Self::Crash(node) => Step::Crash(id(node)),
             Self::ChangeDiskKey(node) => Step::ChangeDiskKey(id(node)),
             Self::ChangeMembers(node) => Step::ChangeMembers(id(node)),
         }
@@ -111,6 +127,23 @@ impl Dice {
             steps.push((step, Duration::from_millis(self.below(pause_ms_max))));
         }
         Round { rotation, steps, loses_held_bytes: self.below(3) > 0 }
+    }
+
+    /// Gives half of the rounds one or two slow disks, whose nodes often crash later.
+    fn add_disk_faults(&mut self, mut round: Round) -> Round {
+        for _ in 0..self.below(4).saturating_sub(1) {
+            let node = self.position();
+            let slow = Syncs::Take(Duration::from_millis(self.below(300)));
+            let syncs = [slow, Syncs::Hang][self.below(2) as usize];
+            let at = self.below(2) as usize;
+            let pause = Duration::from_millis(self.below(PAUSE_MS_MAX / 3));
+            round.steps.insert(at, (Step::SetSyncs(node, syncs), pause));
+            if self.below(3) > 0 {
+                let later = at + 1 + self.below((round.steps.len() - at) as u64) as usize;
+                round.steps.insert(later, (Step::Crash(node), pause / 4));
+            }
+        }
+        round
     }
 
     fn link_fault(&mut self) -> Step<usize> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use conclave_crypto::{Key, SystemEntropy};
@@ -15,6 +16,7 @@ use super::load::Load;
 use super::members::VoterChange;
 use super::plan::{Plan, Round, Step};
 use super::trace::{RareState, Trace};
+use crate::common::disk::Syncs;
 use crate::common::{Cluster, TIMEOUT, Tweak, all_chain_entries};
 
 /// The time for each thing that a healed cluster must do; several times the longest timeout of a call.
@@ -41,6 +43,7 @@ const DISTANT: Tweak = |config| {
 
 pub struct Run {
     cluster: Cluster,
+    distance: Duration,
     load: Arc<Load>,
     trace: Arc<Trace>,
     /// All disk keys that each node has had. Only the last one may be needed.
@@ -61,7 +64,8 @@ impl Run {
         cluster.snapshot_every = plan.snapshot_every;
         let mut run = Self {
             cluster,
-            load: Arc::new(Load::new(trace.clone())),
+            distance: plan.distance,
+            load: Arc::new(Load::new(trace.clone(), plan.txns_per_write)),
             trace,
             disk_keys: BTreeMap::new(),
             operations: JoinSet::new(),
@@ -143,6 +147,7 @@ impl Run {
         order.rotate_left(rotation);
         order.insert(0, leader);
         self.trace.log(format!("a round begins: node {leader} leads {:?}", &order[1..]));
+        self.load.majority.store(order.len() / 2 + 1, Relaxed);
         let load = self.load.clone();
         load.during(async {
             for (step, pause) in &round.steps {
@@ -182,7 +187,17 @@ impl Run {
                 }
             }
             Step::Restart(id) => self.restart(id).await,
+            Step::SetSyncs(id, syncs) => self.cluster.disks[&id].set(syncs),
+            Step::Crash(id) => {
+                if self.cluster.node(id).log_queue_bytes() > 0 {
+                    self.trace.reach(RareState::UnsyncedEntryLost);
+                }
+                self.forget(id);
+                self.cluster.crash(id).await;
+                self.start(id).await;
+            }
             Step::ChangeDiskKey(id) => {
+                self.cluster.disks[&id].set(Syncs::Work);
                 let key = Key::generate(&mut SystemEntropy);
                 self.cluster.node(id).set_disk_key(key.duplicate()).unwrap();
                 self.cluster.node(id).write_mac().await.unwrap();
@@ -220,6 +235,7 @@ impl Run {
             joiners.insert(new, self.cluster.peer(new));
         }
         self.trace.log(format!("node {via} requests the voters {voters:?}"));
+        self.load.majority.fetch_min(voters.len() / 2 + 1, Relaxed);
         let change = self.change.insert(VoterChange { voters, joiners }).clone();
         let load = self.load.clone();
         let via = self.cluster.node(via).clone();
@@ -255,10 +271,12 @@ impl Run {
         }
     }
 
-    /// Heals the links. Then each member must commit, and all must reach the same state.
+    /// Heals the links and disks. Then each member must commit, and all must reach the same state.
     async fn check_quietly(&mut self) {
         self.trace.log("the quiet check");
         self.cluster.links.heal();
+        self.cluster.links.delay(self.distance);
+        self.cluster.heal_disks();
         std::mem::take(&mut self.operations).join_all().await;
         if let Some(change) = self.change.take() {
             self.finish_change(change).await;
@@ -324,11 +342,18 @@ impl Run {
         node.set_disk_key(key).unwrap();
         node.set_participating(true);
         self.load.nodes.lock().insert(id, node.clone());
+        self.load.disks.lock().clone_from(&self.cluster.disks);
+    }
+
+    /// Takes a healthy node away from the clients.
+    fn forget(&self, id: u64) {
+        assert_eq!(self.cluster.node(id).status().stopped, None, "node {id} has stopped itself");
+        self.load.nodes.lock().remove(&id);
     }
 
     async fn stop(&mut self, id: u64) {
-        assert_eq!(self.cluster.node(id).status().stopped, None, "node {id} has stopped itself");
-        self.load.nodes.lock().remove(&id);
+        self.forget(id);
+        self.cluster.disks[&id].set(Syncs::Work);
         self.cluster.stop(id).await;
     }
 

@@ -24,10 +24,13 @@ pub enum RareState {
     RestartWithNewKey,
     /// A busy leader was further ahead of a distant learner than a new voter may lag.
     DistantLearnerBehind,
+    /// A follower committed without waiting for the leader.
+    CommittedEarly,
+    UnsyncedEntryLost,
 }
 
 impl RareState {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::SnapshotPassed,
         Self::SnapshotInstalled,
         Self::TwoLeaders,
@@ -36,6 +39,8 @@ impl RareState {
         Self::MemberChangeInterrupted,
         Self::RestartWithNewKey,
         Self::DistantLearnerBehind,
+        Self::CommittedEarly,
+        Self::UnsyncedEntryLost,
     ];
 }
 
@@ -80,6 +85,9 @@ impl Trace {
         for counters in nodes.values().map(Replica::counters) {
             if counters.snapshots_installed.get() > 0 {
                 self.reach(RareState::SnapshotInstalled);
+            }
+            if counters.early_commits.get() > 0 {
+                self.reach(RareState::CommittedEarly);
             }
             if counters.propose_retries.get() > 0 {
                 self.reach(RareState::BatchRepeated);
