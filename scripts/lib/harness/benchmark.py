@@ -49,6 +49,29 @@ class DevCluster:
         return int(self.json("audit status")["size"])
 
 
+class Report:
+    """Prints Markdown tables row by row. A benchmark goes on after a missed limit, and fails at the end."""
+
+    def __init__(self) -> None:
+        self.misses: list[str] = []
+
+    def begin_table(self, *heads: str) -> None:
+        print(f"\n| {' | '.join(heads)} |\n|---|{'---:|' * (len(heads) - 1)}")
+
+    def show(self, name: str, *values: float | str, is_met: bool = True) -> None:
+        print(f"| {name} | {' | '.join(it if isinstance(it, str) else f'{it:,.0f}' for it in values)} |", flush=True)
+        self.check(name, is_met)
+
+    def check(self, name: str, is_met: bool) -> None:
+        if not is_met:
+            say(f"MISSED: {name}")
+            self.misses.append(name)
+
+    def finish(self) -> None:
+        if self.misses:
+            sys.exit("Beyond the limit: " + "; ".join(self.misses))
+
+
 @contextmanager
 def run_dev(conclave: Path, flags: str = "") -> Iterator[Path]:
     """Runs `conclave dev` in a temporary folder until the end of the block. Yields the cluster's folder."""

@@ -46,6 +46,10 @@ class Node:
         """All bytes that the process has read, also from the page cache."""
         return int(Path(f"/proc/{self.pid}/io").read_text().split()[1]) / 1e6
 
+    def memory_mib(self, field: str) -> float:
+        """A field of the process's status, such as VmRSS."""
+        return int(Path(f"/proc/{self.pid}/status").read_text().partition(f"{field}:")[2].split()[0]) / 1024
+
     def newest_segment_bytes(self) -> int:
         return max(self.folder.glob("data/domains/*/audit/*.seg")).stat().st_size
 
@@ -73,12 +77,15 @@ class GrowingCluster(DevCluster):
         """The number of entries that the node's audit index lacks."""
         return self.read_metric(node, INDEX_LAG)
 
-    def read_metric(self, node: Node, name: str) -> int:
+    def read_metric(self, node: Node, name: str, default: int | None = None) -> int:
         tls = client_context(
             self.env["CONCLAVE_CA_CERT"], self.env["CONCLAVE_CLIENT_CERT"], self.env["CONCLAVE_CLIENT_KEY"]
         )
         lines = web.send("GET", f"https://{node.api}/metrics", ca=tls, timeout_secs=WAIT_SECONDS_MAX).text.splitlines()
-        return next(int(float(line.split()[-1])) for line in lines if line.startswith(name))
+        value = next((int(float(line.split()[-1])) for line in lines if line.startswith(name)), default)
+        if value is None:
+            sys.exit(f"{node.name} has no metric {name}")
+        return value
 
     def load(self, flags: str, seconds: int) -> None:
         """Encrypts for `seconds`, and for one more second of warm-up."""
@@ -121,6 +128,14 @@ class GrowingCluster(DevCluster):
             f'[tls]\nca = "../pki/ca.pem"\ncert = "{name}.pem"\nkey = "{name}.key"\n{sections}'
         )
         return node
+
+    def restore(self, node: Node, location: str) -> None:
+        """Restores the newest backup on a configured node, and waits until the node serves."""
+        self.json(f"backup restore {location} --config {node.config} --yes {self.shares}", at=node.api)
+        self.start(node)
+        wait_until("a start code", (node.folder / "start-code").exists)
+        self.json(f"recover finish --start-code-files {node.folder}/start-code {self.shares}", at=node.api)
+        self.repeat("encrypt hot", at=node.api)
 
     @contextlib.contextmanager
     def empty_node(self, sections: str = "") -> Iterator[Node]:

@@ -20,7 +20,6 @@ import os
 import shutil
 import signal
 import statistics
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -32,9 +31,9 @@ from integrations import sandbox
 from integrations.tests.support.backup_store import ARCHIVE, BUCKET, BackupStore, archive_sections
 
 from lib.harness import processes
-from lib.harness.benchmark import say, two_sizes
+from lib.harness.benchmark import Report, say, two_sizes
 from lib.harness.client import Json
-from lib.harness.growing import GrowingCluster, Node, Row, medians, milliseconds_since, running, wait_until
+from lib.harness.growing import GrowingCluster, Node, Row, medians, milliseconds_since, running
 from lib.harness.waiting import wait_for
 
 RATIO_MAX = 1.2
@@ -79,14 +78,14 @@ def main() -> None:
     settings = argparse.Namespace(**json.loads(Path("settings.json").read_text()))
     binary = Path("bin/conclave").resolve()
     store = BackupStore()
-    misses: list[str] = []
+    report = Report()
 
     @contextmanager
     def start(suffix: str) -> Iterator[Benchmark]:
         Path(f"sections{suffix}.toml").write_text(archive_sections(settings.window_gib, suffix))
         with running(binary, f"{FLAGS} --node-config sections{suffix}.toml") as cluster:
             cluster.json("key create --alias hot")
-            yield Benchmark(cluster, suffix, store, settings, misses)
+            yield Benchmark(cluster, suffix, store, settings, report)
 
     print(f"Three nodes and SeaweedFS on {os.cpu_count()} cores, with a window of {settings.window_gib} GiB.")
     with start("") as old:
@@ -97,8 +96,7 @@ def main() -> None:
         usage_ms = old.measure_usage()
     with running(binary, FLAGS) as cluster:
         old.compare_usage(cluster, usage_ms)
-    if misses:
-        sys.exit("Beyond the limit: " + "; ".join(misses))
+    report.finish()
 
 
 @dataclass
@@ -110,7 +108,7 @@ class Benchmark:
     suffix: str
     store: BackupStore
     settings: argparse.Namespace
-    misses: list[str]
+    report: Report
     # The entries and the costs right after the cluster was filled.
     size: int = 0
     costs: Row = field(default_factory=dict)
@@ -121,22 +119,22 @@ class Benchmark:
 
     def grow_old(self) -> None:
         """Puts at least the larger number of entries into the archive, and measures its rates on the way."""
-        begin_table("the archive", "measured")
+        self.report.begin_table("the archive", "measured")
         clients, peak = self.find_peak()
-        self.show(f"highest rate of single Encrypts, with {clients} clients, 1/s", peak)
+        self.report.show(f"highest rate of single Encrypts, with {clients} clients, 1/s", peak)
         self.keep_pace(clients, peak / 2)
         self.catch_up()
         self.fill(int(self.settings.entries[1] * self.entry_bytes() / SEGMENT_BYTES) + 1)
         archived = self.cluster.json("audit status")["targets"][0]["acknowledged"]
         for folder in ("entries/", "summaries/"):
             stored_bytes = sum(self.store.archive_sizes(folder).values())
-            self.show(f"compressed bytes per entry in `{folder}`", f"{stored_bytes / archived:.2f}")
+            self.report.show(f"compressed bytes per entry in `{folder}`", f"{stored_bytes / archived:.2f}")
 
     def grow_young(self) -> None:
         """Serves as many clients as the old cluster, and at most the smaller number of entries."""
         self.find_peak()
         self.fill(int((self.settings.entries[0] * self.entry_bytes() - NEWEST_BYTES) / SEGMENT_BYTES))
-        self.check("the smaller history exceeds the window", self.cluster.json("audit status")["first"] > 0)
+        self.report.check("the smaller history exceeds the window", self.cluster.json("audit status")["first"] > 0)
 
     def compare_costs(self, young: "Benchmark") -> None:
         for measure in (Benchmark.back_up_and_restore, Benchmark.join):
@@ -148,16 +146,16 @@ class Benchmark:
                 turns.reverse()
             for side, rows in turns:
                 side.costs |= medians(rows)
-        begin_table("cost", f"{young.size:,} entries", f"{self.size:,} entries", "ratio")
+        self.report.begin_table("cost", f"{young.size:,} entries", f"{self.size:,} entries", "ratio")
         for name, cost in self.costs.items():
             ratio = cost / young.costs[name]
-            self.show(name, young.costs[name], cost, f"{ratio:.2f}", is_met=ratio <= RATIO_MAX)
+            self.report.show(name, young.costs[name], cost, f"{ratio:.2f}", is_met=ratio <= RATIO_MAX)
 
     def find_peak(self) -> tuple[int, float]:
         rates = {}
         for clients in self.settings.clients:
             result = self.cluster.json(f"bench hot --size 16 --clients {clients} --seconds {PEAK_SECS}")
-            self.check(f"no errors with {clients} clients", not result["errors"])
+            self.report.check(f"no errors with {clients} clients", not result["errors"])
             rates[clients] = result["ops_per_second"]
         best = max(rates, key=rates.__getitem__)
         return best, rates[best]
@@ -176,10 +174,12 @@ class Benchmark:
                 lag = max(lag, self.cluster.read_metric(node, "conclave_audit_shipping_lag_entries"))
                 local_bytes = max(local_bytes, self.local_bytes())
                 sent = self.cluster.read_metric(node, "conclave_audit_size_entries") - first
-        self.show(f"steady rate for {elapsed:.0f} s, 1/s", sent / elapsed, is_met=sent / elapsed >= PACE_MIN * rate)
-        self.show("longest lag at that rate, entries", lag, is_met=lag <= lag_max)
+        self.report.show(
+            f"steady rate for {elapsed:.0f} s, 1/s", sent / elapsed, is_met=sent / elapsed >= PACE_MIN * rate
+        )
+        self.report.show("longest lag at that rate, entries", lag, is_met=lag <= lag_max)
         is_bounded = local_bytes <= WINDOWS_MAX * self.window_bytes
-        self.show("largest log on a node at that rate, MiB", local_bytes / MIB, is_met=is_bounded)
+        self.report.show("largest log on a node at that rate, MiB", local_bytes / MIB, is_met=is_bounded)
 
     def catch_up(self) -> None:
         self.wait_for_archive()
@@ -191,7 +191,7 @@ class Benchmark:
         self.wait_for_archive()
         seconds = time.monotonic() - began
         entries = self.cluster.json("audit status")["targets"][0]["acknowledged"] - before["targets"][0]["acknowledged"]
-        self.show(f"archiving and trimming a backlog of {entries:,} entries, 1/s", entries / seconds)
+        self.report.show(f"archiving and trimming a backlog of {entries:,} entries, 1/s", entries / seconds)
 
     def fill(self, segments: int) -> None:
         """Fills at least so many segments and a quarter, and measures the disks and the memory."""
@@ -224,7 +224,7 @@ class Benchmark:
         wait_for_index(cluster)
         time.sleep(REST_SECS)
         leader = cluster.json("status")["leader"]
-        memory = {node.name: anonymous_mib(node) for node in cluster.nodes}
+        memory = {node.name: node.memory_mib("RssAnon") for node in cluster.nodes}
         costs = {
             "data directory, MiB": statistics.median(disk_mib(node, "data/**/*") for node in cluster.nodes),
             "of that, the audit log and its index, MiB": disk_mib(cluster.nodes[0], "data/domains/*/audit*/*"),
@@ -243,11 +243,7 @@ class Benchmark:
         cluster.json(f"backup create --to {location}")
         row = {"a full backup, ms": milliseconds_since(began)}
         began = time.monotonic()
-        cluster.json(f"backup restore {location} --config {node.config} --yes {cluster.shares}", at=node.api)
-        cluster.start(node)
-        wait_until("a start code", (node.folder / "start-code").exists)
-        cluster.json(f"recover finish --start-code-files {node.folder}/start-code {cluster.shares}", at=node.api)
-        cluster.repeat("encrypt hot", at=node.api)
+        cluster.restore(node, location)
         row["a restore, until the node serves, ms"] = milliseconds_since(began)
         cluster.kill(node)
         shutil.rmtree(node.folder)
@@ -269,10 +265,10 @@ class Benchmark:
         usage_ms = statistics.median(ms for ms, _ in runs)
         before = self.cluster.size()
         rows = self.cluster.json(f"audit usage {flags}")["rows"]
-        self.check("usage counts each entry once", before <= count_entries(rows) <= self.cluster.size())
-        self.check("usage of the key counts each Encrypt", runs[0][1] == count_entries(rows, "Encrypt"))
-        begin_table("`audit usage` of one key", "measured")
-        self.show(f"{runs[0][1]:,} Encrypts with the archive, ms", usage_ms)
+        self.report.check("usage counts each entry once", before <= count_entries(rows) <= self.cluster.size())
+        self.report.check("usage of the key counts each Encrypt", runs[0][1] == count_entries(rows, "Encrypt"))
+        self.report.begin_table("`audit usage` of one key", "measured")
+        self.report.show(f"{runs[0][1]:,} Encrypts with the archive, ms", usage_ms)
         return usage_ms
 
     def compare_usage(self, baseline: GrowingCluster, usage_ms: float) -> None:
@@ -280,11 +276,11 @@ class Benchmark:
         baseline.fill(self.settings.baseline or self.size)
         wait_for_index(baseline)
         baseline_ms, encrypts = time_usage(baseline)
-        self.show(f"{encrypts:,} Encrypts on nodes without an archive, one run, ms", baseline_ms)
+        self.report.show(f"{encrypts:,} Encrypts on nodes without an archive, one run, ms", baseline_ms)
         scale = self.size / baseline.size()
         speedup = baseline_ms * scale / usage_ms
         name = f"times as fast, with that run scaled by {scale:.2f} to the same size"
-        self.show(name, f"{speedup:.1f}", is_met=speedup >= SPEEDUP_MIN)
+        self.report.show(name, f"{speedup:.1f}", is_met=speedup >= SPEEDUP_MIN)
 
     def position(self) -> int:
         """The bytes of the whole history, with the trimmed segments."""
@@ -299,15 +295,6 @@ class Benchmark:
 
     def has_one_segment(self) -> bool:
         return all(len(segment_sizes(node)) == 1 for node in self.cluster.nodes)
-
-    def show(self, name: str, *values: float | str, is_met: bool = True) -> None:
-        print(f"| {name} | {' | '.join(it if isinstance(it, str) else f'{it:,.0f}' for it in values)} |")
-        self.check(name, is_met)
-
-    def check(self, name: str, is_met: bool) -> None:
-        if not is_met:
-            say(f"MISSED: {name}")
-            self.misses.append(name)
 
 
 @contextmanager
@@ -348,14 +335,6 @@ def segment_sizes(node: Node) -> dict[int, int]:
 
 def disk_mib(node: Node, pattern: str) -> float:
     return sum(it.st_blocks for it in stat_files(node, pattern).values()) * 512 / MIB
-
-
-def anonymous_mib(node: Node) -> float:
-    return int(Path(f"/proc/{node.pid}/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
-
-
-def begin_table(*heads: str) -> None:
-    print(f"\n| {' | '.join(heads)} |\n|---|{'---:|' * (len(heads) - 1)}")
 
 
 def describe(row: Row) -> str:
