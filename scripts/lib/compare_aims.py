@@ -20,6 +20,7 @@ RELATIONS: dict[str, Callable[[float, float], bool]] = {
     "above": operator.gt,
 }
 DIRECT_APIS: dict[str | None, str] = {None: "gRPC", "aws": "AWS API"}
+APIS = DIRECT_APIS | {"agent": "AWS API through the agent"}
 
 
 class UnusableLoadError(Exception):
@@ -93,7 +94,9 @@ def markdown(aims: list[MeasuredAim], is_package: bool) -> str:
 
 def package_aims() -> list[Aim]:
     return [
-        *(against_openbao(64, path, "at least", 2) for path in DIRECT_APIS),
+        against_openbao(64, None, "at least", 2),
+        against_openbao(64, "aws", "at least", 3),
+        against_openbao(16, "agent", "above", 1),
         *(against_openbao(16, path, "at least", 1.5) for path in DIRECT_APIS),
         against_etcd(64, "at least", 1.6),
         Aim("Encrypt to the bare echo, 64 clients, gRPC", share_of_echo, "at least", 0.5),
@@ -118,7 +121,7 @@ def agent_aims() -> list[Aim]:
 
 def against_openbao(clients: int, path: str | None, relation: str, bound: float) -> Aim:
     ratio = rate_ratio(load_name("encrypt", clients, path), "openbao", load_name("encrypt", clients))
-    return Aim(f"Encrypt to OpenBao's, {clients} clients, {DIRECT_APIS[path]}", ratio, relation, bound)
+    return Aim(f"Encrypt to OpenBao's, {clients} clients, {APIS[path]}", ratio, relation, bound)
 
 
 def against_etcd(clients: int, relation: str, bound: float) -> Aim:
