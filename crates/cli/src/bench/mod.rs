@@ -41,13 +41,13 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
         false => None,
     };
     let given_key = args.key.clone().name().or_else(|| spread.as_deref().map(Spread::choose_key));
-    let is_temporary_key = given_key.is_none();
-    let key_id = match given_key {
-        Some(key) => key,
-        None => {
+    let is_temporary_key = given_key.is_none() && args.op.takes_key();
+    let key_id = match is_temporary_key {
+        true => {
             let created = client.create_key(args.op.create_key_request()).await?;
             created.value.key_metadata.unwrap_or_default().key_id
         }
+        false => given_key.unwrap_or_default(),
     };
     let duration = Duration::from_secs(args.seconds);
     let active_tls = watch::Sender::new(app.tls()?);

@@ -64,9 +64,14 @@ impl Operation {
         matches!(self, Self::Encrypt | Self::Decrypt | Self::ReEncrypt | Self::DataKey)
     }
 
+    /// Whether the request takes an existing key.
+    pub(super) fn takes_key(self) -> bool {
+        !matches!(self, Self::CreateKey | Self::CreateRsa4096)
+    }
+
     /// Whether the request takes an existing key, and no ciphertext of that key.
     pub(super) fn takes_any_key(self) -> bool {
-        !matches!(self, Self::Decrypt | Self::ReEncrypt | Self::CreateKey | Self::CreateRsa4096)
+        self.takes_key() && !matches!(self, Self::Decrypt | Self::ReEncrypt)
     }
 
     fn signing_algorithm(self) -> &'static str {

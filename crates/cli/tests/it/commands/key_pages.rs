@@ -33,6 +33,9 @@ fn commands_over_all_keys_make_no_call_for_a_single_key() {
     let inventory = call("key inventory");
     let keys = inventory["keys"].as_array().unwrap();
     assert!(keys.len() == 3 && keys.iter().all(|key| key["last_use_ms"].is_u64()), "{inventory}");
+
+    call("bench --op create-key --clients 1 --seconds 1");
+    assert_eq!(call("key list --state PendingDeletion")["keys"], serde_json::json!([]));
 }
 
 #[test]
