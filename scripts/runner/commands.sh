@@ -154,6 +154,11 @@ soak_tests() {
   nextest --profile soak --run-ignored all --filterset "$@"
 }
 
+# with_bucket FUNCTION [ARGUMENT...]: runs a function of this file under scripts/with-bucket.
+with_bucket() {
+  check_folder="$check_folder" scripts/with-bucket bash -euo pipefail -c '. scripts/runner/commands.sh; "$@"' bash "$@"
+}
+
 # ignored_tests MODULE: runs the tests of a module of crates/cli/tests/it that need a second build or a long time.
 ignored_tests() {
   nextest --profile soak --no-capture --run-ignored only --ignore-default-filter \

@@ -199,12 +199,15 @@ class Module:
     is_timed: bool = False
     package: str = "cli"
 
+    # Whether a soak gives the tests a bucket of SeaweedFS instead of a directory.
+    has_bucket: bool = False
     @property
     def filterset(self) -> str:
         return f"(package(conclave-{self.package}) and test(/^{self.path}::/))"
 
     def to_check(self) -> Check:
-        command = f"{self.sizes} {self.repetitions} soak_tests '{self.filterset}' --no-capture"
+        bucket = "with_bucket" if self.has_bucket else ""
+        command = f"{self.sizes} {self.repetitions} {bucket} soak_tests '{self.filterset}' --no-capture"
         return Check(self.name, " ".join(command.split()))
 
 
@@ -222,11 +225,11 @@ MODULES = [
     Module("catchup", "faults::catch_up", "CONCLAVE_MISSED_ENTRIES=10000"),
     Module("restore", "operations::restore", "CONCLAVE_BACKUP_KEYS=100000", "CONCLAVE_BACKUPS=3"),
     Module("journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_EVERY_WRITE=1"),
-    Module("archive", "archive", "CONCLAVE_ARCHIVE_DISKS=10 CONCLAVE_ARCHIVE_STEPS=100"),
+    Module("archive", "archive", "CONCLAVE_ARCHIVE_DISKS=10 CONCLAVE_ARCHIVE_STEPS=100", has_bucket=True),
     Module("stored-keys", "stored_keys::listing", "CONCLAVE_STORED_KEYS=100000", package="kms"),
     Module("rot", "faults::rotten_disk", repetitions="CONCLAVE_DAMAGES=12 CONCLAVE_ENTRY_BITS=1600"),
     Module("dealing", "faults::dealing_crashes", repetitions="CONCLAVE_DEALING_CRASHES=100"),
-    Module("losses", "p01_durable", repetitions="CONCLAVE_JOURNAL_KILLS=20"),
+    Module("losses", "p01_durable", repetitions="CONCLAVE_JOURNAL_KILLS=20", has_bucket=True),
     Module("disable", "p02_linearizable::disable", repetitions="CONCLAVE_DISABLE_ROUNDS=1000"),
     Module("revocation", "p02_linearizable::revocation", repetitions="CONCLAVE_REVOCATION_ROUNDS=1000"),
     # These rounds are a size: their refused certificates fill a node's table of refusals.

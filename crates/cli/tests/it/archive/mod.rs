@@ -1,7 +1,7 @@
 //! The audit log archives itself.
 //!
-//! The archive is a directory, or with `CONCLAVE_ARCHIVE_BUCKET` a new prefix in that bucket of the
-//! store on loopback that the variables `AWS_*` name. That store must allow anonymous deletions.
+//! The archive is a directory, or under `scripts/with-bucket` a new prefix in a bucket of
+//! SeaweedFS.
 
 mod answers;
 mod damage;
