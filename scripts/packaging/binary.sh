@@ -22,11 +22,9 @@ install_toolchain() {
   touch "$toolchain/complete"
 }
 
-# build_binary FILE [PROFILE]: builds with profile-guided optimization. Without PROFILE, records a profile first.
+# build_binary FILE PROFILE: builds with profile-guided optimization.
 build_binary() {
-  local profile="${2:-$build_folder/conclave.profdata}"
-  [ -n "${2:-}" ] || record_profile "$profile"
-  compile "use=$profile"
+  compile "use=$2"
   install -m 755 "$build_folder/release/conclave" "$1"
   # This linker adds its own folder to the search path. Whoever could create that folder on a node would run code there.
   "$toolchain/bin/patchelf" --remove-rpath "$1"

@@ -121,8 +121,20 @@ make_tar() {
   sed -i 's|/usr/bin/conclave|/usr/local/bin/conclave|' "$work/tar/$name"/lib/systemd/system/*
   sed -i 's|/usr/lib/|/usr/local/lib/|' "$work/tar/$name"/share/p11-kit/modules/*
   sed -i 's|file:///usr/share/|file:///usr/local/share/|' "$work/tar/$name"/share/conclave/*.yml
-  tar --create --directory "$work/tar" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$name" |
-    gzip --no-name "-$gzip_level" >"$work/out/$name-linux-x86_64.tar.gz"
+  pack_reproducibly "$work/tar" "$name" >"$work/out/$name-linux-x86_64.tar.gz"
+}
+
+# The file has the name and the layout that `helm package` gives it.
+make_chart() {
+  mkdir "$work/chart"
+  cp --recursive --no-preserve=mode scripts/packaging/helm/conclave "$work/chart/"
+  pack_reproducibly "$work/chart" conclave >"$work/out/conclave-$version.tgz"
+}
+
+# pack_reproducibly PARENT NAME: prints a compressed tar file of the folder.
+pack_reproducibly() {
+  tar --create --directory "$1" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$2" |
+    gzip --no-name "-$gzip_level"
 }
 
 # The image takes the C library and the public CAs from the Debian packages of this machine.

@@ -235,10 +235,11 @@ compare_with_peers() {
 repack() {
   local new="$candidate/repacked" file
   rm -rf "$new"
-  scripts/package --repack "$CONCLAVE_BIN" --out "$new"
+  scripts/package --repack "$CONCLAVE_BIN" --profile "$candidate/conclave.profdata" --out "$new"
   for file in bin/conclave lib/conclave/libconclave_pkcs11.so; do
     tar --extract --to-stdout --wildcards --file "$new"/*.tar.gz "*/$file" | cmp - "$candidate/installed/$file"
     dpkg-deb --fsys-tarfile "$new"/*.deb | tar --extract --to-stdout "./usr/$file" | cmp - "$candidate/installed/$file"
   done
+  rm -f "$CONCLAVE_PACKAGES/SHA256SUMS.sig"
   mv "$new"/* "$CONCLAVE_PACKAGES/"
 }

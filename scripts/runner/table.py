@@ -48,6 +48,7 @@ SOURCES = every(
     "scripts/checks/lint-console",
     "scripts/docs/figures test",
     "scripts/year/run test",
+    "scripts/packaging/tests/signature",
 )
 RUNNER_TESTS = "python3 -m unittest discover --start-directory scripts/runner/tests --top-level-directory scripts"
 DOC_TESTS = "checks_cargo test --workspace --doc --locked --profile checks --quiet"
@@ -198,9 +199,9 @@ class Module:
     # Whether the tests assert a promised time, if CONCLAVE_SOAK is set.
     is_timed: bool = False
     package: str = "cli"
-
     # Whether a soak gives the tests a bucket of SeaweedFS instead of a directory.
     has_bucket: bool = False
+
     @property
     def filterset(self) -> str:
         return f"(package(conclave-{self.package}) and test(/^{self.path}::/))"
