@@ -15,6 +15,9 @@ fn the_quickstart_runs_to_its_end() {
     for step in 1..=7 {
         assert!(stdout.contains(&format!("\n{step}. ")), "no step {step}");
     }
-    let last = stdout.trim_end().lines().next_back().unwrap();
-    assert!(last.starts_with("Done. ") && last.contains("its whole region"), "{last}");
+    assert!(stdout.contains("\nDone. The leader was lost with its whole region"));
+    assert_eq!(stdout.matches("entries, all as they were committed").count(), 2);
+    assert!(stdout.lines().count() <= 24 && complained.is_empty(), "{complained}");
+    let mut runs = stdout.split(|c: char| !c.is_ascii_hexdigit());
+    assert_eq!(runs.find(|run| run.len() >= 12), None, "a hash");
 }
