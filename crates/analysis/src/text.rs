@@ -2,6 +2,7 @@
 
 use conclave_input::terminal::is_control;
 use serde_json::Value;
+use similar::{Algorithm, ChangeTag, capture_diff_slices};
 use time::{UtcDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
 /// The number of unchanged lines that a diff shows around a changed line.
@@ -88,27 +89,20 @@ pub fn canonical(policy: &str) -> String {
 }
 
 /// The changed lines with `-` and `+`, and a few lines around each change.
+///
+/// The memory is linear, and the search is bounded as in Git. For very different texts, the result
+/// may therefore be longer than necessary.
 pub fn diff(old: &str, new: &str) -> String {
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    // `common[i][j]` is the length of the longest common subsequence of `old[i..]` and `new[j..]`.
-    let mut common = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
-    for i in (0..old.len()).rev() {
-        for j in (0..new.len()).rev() {
-            let skipping = common[i + 1][j].max(common[i][j + 1]);
-            common[i][j] = if old[i] == new[j] { common[i + 1][j + 1] + 1 } else { skipping };
-        }
-    }
-    let (mut i, mut j, mut marked) = (0, 0, Vec::new());
-    while i < old.len() || j < new.len() {
-        if old.get(i) == new.get(j) {
-            marked.push((' ', old[i]));
-            (i, j) = (i + 1, j + 1);
-        } else if i < old.len() && common[i][j] == common[i + 1][j] {
-            marked.push(('-', old[i]));
-            i += 1;
-        } else {
-            marked.push(('+', new[j]));
-            j += 1;
+    let mut marked = Vec::new();
+    for operation in capture_diff_slices(Algorithm::Myers, &old, &new) {
+        for change in operation.iter_changes(&old, &new) {
+            let mark = match change.tag() {
+                ChangeTag::Equal => ' ',
+                ChangeTag::Delete => '-',
+                ChangeTag::Insert => '+',
+            };
+            marked.push((mark, change.value()));
         }
     }
     let (mut text, mut was_shown) = (String::new(), true);
@@ -133,5 +127,13 @@ mod tests {
     fn a_diff_leaves_out_distant_lines() {
         let text = diff("1\n2\n3\n4\n5\nold\n6", "1\n2\n3\n4\n5\nnew\n6\n7");
         assert_eq!(text, "  ...\n  3\n  4\n  5\n- old\n+ new\n  6\n+ 7\n");
+    }
+
+    /// A table of all pairs of lines would take 160 GB.
+    #[test]
+    fn a_long_text_has_a_short_diff() {
+        let lines: String = (0..200_000).map(|line| format!("{}\n", line % 10)).collect();
+        let text = diff(&format!("old\n{lines}"), &format!("new\n{lines}"));
+        assert_eq!(text, "- old\n+ new\n  0\n  1\n  2\n  ...\n");
     }
 }
