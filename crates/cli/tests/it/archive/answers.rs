@@ -1,6 +1,7 @@
 //! With the archive, a trimmed log gives the same answers as a whole one.
 
 use std::fs;
+use std::ops::Range;
 
 use serde_json::{Value, json};
 
@@ -35,6 +36,12 @@ fn add_history(site: &ArchiveSite, keys: &[String], seed: &mut u64) {
             }
         }
     }
+}
+
+/// The range in the name of an archive file.
+fn entries_of(path: &str) -> Range<u64> {
+    let mut numbers = path.rsplit('/').next().unwrap().split('-').map(|it| it.parse().unwrap());
+    numbers.next().unwrap()..numbers.next().unwrap()
 }
 
 /// The parts of the answers that the questions themselves do not change.
@@ -133,15 +140,17 @@ fn the_nodes_trim_by_themselves_and_every_answer_stays_the_same_even_after_a_the
     );
 
     // The sums outlive the files, and the other answers name what is gone.
+    // A full hour also ends a file, so the Encrypts are not always in the second one.
     let files = site.list("entries");
-    site.remove(&files[1]);
+    let longest = (0..files.len()).max_by_key(|at| entries_of(&files[*at]).count()).unwrap();
+    let gap_end = entries_of(&files[longest]).end;
+    site.remove(&files[longest]);
     assert_fails(site.with_archive("audit verify --partial"), 5, "is missing");
-    site.remove(&files[0]);
-    assert!((2..=first).contains(&site.read("audit verify --partial")["first"].as_u64().unwrap()));
+    files[..longest].iter().for_each(|path| drop(site.remove(path)));
+    assert!(gap_end <= first);
+    assert_eq!(site.read("audit verify --partial")["first"], gap_end);
     assert_eq!(site.read("audit usage --principal key-user")["complete"], true);
     let warnings = site.read("audit list --action Encrypt --limit 5000")["warnings"].to_string();
-    assert!(
-        warnings.contains("the entries 1 to") && warnings.contains("expired or missing"),
-        "{warnings}"
-    );
+    let gap = format!(" to {}, from ", gap_end - 1);
+    assert!(warnings.contains(&gap) && warnings.contains("expired or missing"), "{warnings}");
 }
