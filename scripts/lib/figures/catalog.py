@@ -69,6 +69,7 @@ TABLES = {
     "links": Tables("soak/links", ("limits",)),
     "nodes": Tables("measure/nodes"),
     "keys": Tables("measure/keys"),
+    "many-keys": Tables("measure/many-keys"),
     "audit-history": Tables("measure/audit-history"),
     "audit-archive": Tables("measure/audit-archive"),
     "audit-search": Tables("measure/audit-search"),

@@ -46,6 +46,11 @@ class Node:
         """All bytes that the process has read, also from the page cache."""
         return int(Path(f"/proc/{self.pid}/io").read_text().split()[1]) / 1e6
 
+    def processor_seconds(self) -> float:
+        """The process's time so far, with the kernel's share."""
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
     def memory_mib(self, field: str) -> float:
         """A field of the process's status, such as VmRSS."""
         return int(Path(f"/proc/{self.pid}/status").read_text().partition(f"{field}:")[2].split()[0]) / 1024
