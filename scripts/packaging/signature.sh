@@ -6,7 +6,8 @@ signature_namespace=conclave-packages
 
 # sign_packages FOLDER: writes SHA256SUMS.sig with $signing_key, if all listed files match their sums.
 sign_packages() (
-  cd "$1" 2>/dev/null && [ -s SHA256SUMS ] || fail "$1 has no SHA256SUMS"
+  [ -s "$1/SHA256SUMS" ] || fail "$1 has no SHA256SUMS"
+  cd "$1" || exit
   sha256sum --check --quiet --strict SHA256SUMS >&2 || fail "the files in $1 do not match SHA256SUMS, so nothing is signed"
   # ssh-keygen would ask before it overwrites a signature, and a failure must leave the earlier one.
   signature="$(ssh-keygen -Y sign -f "$signing_key" -n "$signature_namespace" - <SHA256SUMS)" ||
