@@ -7,6 +7,8 @@ image:
   tag: ""
   # "sha256:…". Takes the place of the tag.
   digest: ""
+  # The processors that the image supports. Pods run only on such machines; an empty list allows all.
+  architectures: [amd64, arm64]
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []

@@ -66,6 +66,10 @@ def check_availability(objects):
 def check_placement_and_network(objects):
     zones = {pod["spec"]["nodeSelector"]["topology.kubernetes.io/zone"] for pod in pods_of(objects).values()}
     assert len(zones) == 3
+    for pod in pods_of(objects).values():
+        required = pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        (term,) = required["nodeSelectorTerms"]
+        assert {"key": "kubernetes.io/arch", "operator": "In", "values": ["amd64", "arm64"]} in term["matchExpressions"]
     rules = objects["NetworkPolicy", "conclave"]["spec"]["ingress"]
     ((peers,),) = [rule["from"] for rule in rules if {"port": 7401} in rule["ports"]]
     assert peers == {"podSelector": objects["PodDisruptionBudget", "conclave"]["spec"]["selector"]}

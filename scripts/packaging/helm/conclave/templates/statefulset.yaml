@@ -56,8 +56,20 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- if $values.oneNodePerMachine }}
       affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - key: kubernetes.io/os
+                    operator: In
+                    values: [linux]
+                  {{- with $values.image.architectures }}
+                  - key: kubernetes.io/arch
+                    operator: In
+                    values: {{ toJson . }}
+                  {{- end }}
+      {{- if $values.oneNodePerMachine }}
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
