@@ -65,6 +65,47 @@ END
   touch "$WINEPREFIX/complete"
 }
 
+# Puts qemu-system-aarch64 on the PATH. Unpacked, because its installation may remove another version of QEMU's tools.
+use_qemu_system() {
+  local prefix="$tools/qemu-system" missing
+  ! have qemu-system-aarch64 || return 0
+  update_private_apt amd64
+  missing="$(private_apt amd64 apt-get -o Dir::State::status=/var/lib/dpkg/status --simulate --no-install-recommends \
+    install qemu-system-arm | awk '$1 == "Inst" { print $2 }')"
+  # shellcheck disable=SC2086 # several names
+  unpack_for amd64 "$prefix" $missing
+  # shellcheck disable=SC2016 # for the wrapper
+  printf '#!/usr/bin/env bash\nroot=%q\n%s\n' "$prefix" \
+    'LD_LIBRARY_PATH="$root/usr/lib/x86_64-linux-gnu:$root/lib/x86_64-linux-gnu" exec "$root/usr/bin/qemu-system-aarch64" "$@"' |
+    install -D /dev/stdin "$tools/bin/qemu-system-aarch64"
+}
+
+# update_private_apt ARCHITECTURE [SOURCE]: fetches lists of packages for `private_apt`, from the machine's sources and
+# a further line of sources.list. The machine's own apt learns nothing of them.
+update_private_apt() {
+  local folder="$tools/apt-$1"
+  mkdir -p "$folder/lists/partial"
+  { [ ! -e /etc/apt/sources.list ] || cat /etc/apt/sources.list; printf '\n%s\n' "${2:-}"; } >"$folder/sources.list"
+  private_apt "$1" apt-get --quiet=2 --error-on=any update >&2
+}
+
+# private_apt ARCHITECTURE apt-get|apt-cache ARGUMENT...
+private_apt() {
+  local folder="$tools/apt-$1"
+  "$2" -o "Dir::State::Lists=$folder/lists" -o "Dir::Cache=$folder" -o "Dir::Etc::SourceList=$folder/sources.list" \
+    -o Dir::State::status=/dev/null -o "APT::Architecture=$1" -o "APT::Architectures=$1" \
+    -o "APT::Sandbox::User=$(id -un)" "${@:3}"
+}
+
+# unpack_for ARCHITECTURE FOLDER PACKAGE...: replaces the folder with the .deb files and their contents.
+unpack_for() (
+  rm -rf "$2"
+  mkdir -p "$2"
+  cd "$2" || exit
+  private_apt "$1" apt-get --quiet=2 download "${@:3}" >&2
+  for package in *.deb; do dpkg-deb --extract "$package" .; done
+)
+
 install_mingw() {
   have x86_64-w64-mingw32-gcc || install_packages gcc-mingw-w64-x86-64-win32
 }

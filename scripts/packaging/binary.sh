@@ -1,25 +1,21 @@
 # shellcheck shell=bash
 # Builds the binary and the library of a release, and checks that they run on old systems. Sourced after scripts/lib/tools.sh.
 
-# The C library of RHEL 8.
-oldest_glibc=2.28
+. scripts/lib/cross.sh
+
+# Debian's name of each architecture, which images use too, and the kernel's name.
+# shellcheck disable=SC2034 # for the scripts that source this file
+declare -A machines=([amd64]=x86_64 [arm64]=aarch64)
 toolchain="${tools:?}/glibc-$oldest_glibc"
 build_folder="${target:?}/package-build"
+remap_paths="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo"
 cargo_options=(--release --locked --target-dir "$build_folder")
 # shellcheck disable=SC2034 # for the scripts that source this file
 sysroot="$toolchain/x86_64-conda-linux-gnu/sysroot"
 
 # Installs a C compiler that links against the oldest glibc.
 install_toolchain() {
-  [ ! -e "$toolchain/complete" ] || return 0
-  have micromamba || {
-    echo "micromamba is needed, to install a compiler for glibc $oldest_glibc from conda-forge." >&2
-    exit 1
-  }
-  rm -rf "$toolchain"
-  micromamba create --quiet --yes --prefix "$toolchain" --override-channels --channel conda-forge \
-    gcc_linux-64=14 "sysroot_linux-64=$oldest_glibc" patchelf >&2
-  touch "$toolchain/complete"
+  conda_environment "$toolchain" gcc_linux-64=14 "sysroot_linux-64=$oldest_glibc" patchelf
 }
 
 # build_binary FILE PROFILE: builds with profile-guided optimization.
@@ -37,6 +33,18 @@ build_pkcs11_library() {
   install -m 644 "$build_folder/release/libconclave_pkcs11.so" "$1"
   "$toolchain/bin/patchelf" --remove-rpath "$1"
 }
+
+# build_for_arm64 BINARY LIBRARY: builds without a profile, because the training would have to run on that processor.
+build_for_arm64() (
+  use_arm64
+  have make || install_packages make
+  export CARGO_ENCODED_RUSTFLAGS="$remap_paths"
+  cargo build "${cargo_options[@]}" --target "$triple" --package conclave-cli --features jemalloc
+  cargo build "${cargo_options[@]}" --target "$triple" --package conclave-pkcs11
+  install -m 755 "$build_folder/$triple/release/conclave" "$1"
+  install -m 644 "$build_folder/$triple/release/libconclave_pkcs11.so" "$2"
+  "$arm64_toolchain/bin/patchelf" --remove-rpath "$1" "$2"
+)
 
 # record_profile FILE: counts the branches that the nodes take under scripts/packaging/training.
 record_profile() {
@@ -68,8 +76,26 @@ build_for_oldest_glibc() {
   local prefix="$toolchain/bin/x86_64-conda-linux-gnu"
   # The two settings of the compiler must agree: the C dependencies choose their symbols by its headers.
   CC="$prefix-gcc" AR="$prefix-ar" CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER="$prefix-gcc" \
-    CARGO_ENCODED_RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo" \
-    cargo build "${cargo_options[@]}" "$@"
+    CARGO_ENCODED_RUSTFLAGS="$remap_paths" cargo build "${cargo_options[@]}" "$@"
+}
+
+# architecture_of FILE: prints amd64 or arm64, or fails.
+architecture_of() {
+  case "$(readelf --file-header "$1" 2>/dev/null)" in
+    *X86-64*) echo amd64 ;;
+    *AArch64*) echo arm64 ;;
+    *) return 1 ;;
+  esac
+}
+
+# choose_emulator ARCHITECTURE: sets $emulator to the words that go before a program of that architecture.
+# shellcheck disable=SC2034 # for the scripts that source this file
+choose_emulator() {
+  emulator=()
+  [ "$1" = arm64 ] || return 0
+  use_qemu_user
+  # QEMU's default processor authenticates pointers, which is slow to emulate.
+  emulator=("$(command -v qemu-aarch64)" -cpu neoverse-n1 -L "$arm64_sysroot")
 }
 
 # needed_glibc FILE: prints the newest version among the binary's glibc symbols.
@@ -88,7 +114,11 @@ portability_problems() {
   if [[ "$(readelf --wide --section-headers "$1")" == *__llvm_prf* ]]; then
     echo "the binary counts its branches, and would write the counts to a file"
   fi
+  if [ "$(architecture_of "$1")" = arm64 ]; then
+    readelf --wide --segments "$1" | awk '$1 == "LOAD" && $NF !~ /0000$/ { is_unaligned = 1 }
+      END { if (is_unaligned) print "the binary is not aligned for pages of 64 KiB" }'
+  fi
   sed -nE 's/.*\((RPATH|RUNPATH)\).*\[(.*)\]/the binary searches for libraries in \2/p' <<<"$dynamic"
-  sed -nE '/\[(lib(c|m|dl|rt|pthread|gcc_s)|ld-linux-x86-64)\.so/d
+  sed -nE '/\[(lib(c|m|dl|rt|pthread|gcc_s)|ld-linux-(x86-64|aarch64))\.so/d
     s/.*\(NEEDED\).*\[(.*)\]/the binary needs \1, which the packages do not provide/p' <<<"$dynamic"
 }

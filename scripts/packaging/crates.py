@@ -1,9 +1,9 @@
 """Lists the crates in the binary and the library of a release. Run from the root of the repository.
 
-    crates.py FOLDER
+    crates.py FOLDER TRIPLE
 
 Writes crates.txt, with the version and the licence of each crate, and licenses.txt, with the crates' licence files.
-Crates that run only during the build are left out.
+Crates that run only during the build are left out. A release for a system other than Linux has only the client.
 """
 
 import collections
@@ -14,7 +14,6 @@ import subprocess
 import sys
 from typing import NamedTuple
 
-PLATFORM = "x86_64-unknown-linux-gnu"
 LICENSE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|go|py)$)", re.IGNORECASE)
 
 
@@ -25,8 +24,8 @@ class Crate(NamedTuple):
     folder: pathlib.Path
 
 
-def main(folder: pathlib.Path) -> None:
-    crates = included_crates()
+def main(folder: pathlib.Path, triple: str) -> None:
+    crates = included_crates(triple)
     rows = [("CRATE", "VERSION", "LICENSE"), *(crate[:3] for crate in crates)]
     (folder / "crates.txt").write_text("".join(f"{name:32} {version:20} {terms}\n" for name, version, terms in rows))
 
@@ -39,11 +38,15 @@ def main(folder: pathlib.Path) -> None:
     (folder / "licenses.txt").write_text("\n".join(sections), encoding="utf-8")
 
 
-def included_crates() -> list[Crate]:
+def included_crates(triple: str) -> list[Crate]:
+    roots = ["--package=conclave-cli"]
+    features = []
+    if "-linux-" in triple:
+        roots.append("--package=conclave-pkcs11")
+        features.append("--features=conclave-cli/jemalloc")
     # `cargo metadata` unites the features of the whole workspace, so only `cargo tree` knows the crates of the binary.
-    roots = ("--package=conclave-cli", "--package=conclave-pkcs11")
-    tree = cargo("tree", *roots, f"--target={PLATFORM}", "--edges=normal,no-proc-macro", "--prefix=none")
-    metadata = cargo("metadata", "--format-version=1", f"--filter-platform={PLATFORM}")
+    tree = cargo("tree", *roots, *features, f"--target={triple}", "--edges=normal,no-proc-macro", "--prefix=none")
+    metadata = cargo("metadata", *features, "--format-version=1", f"--filter-platform={triple}")
     packages = {(package["name"], package["version"]): package for package in json.loads(metadata)["packages"]}
     crates = []
     for name, version in sorted(set(re.findall(r"^(\S+) v(\S+)", tree, re.MULTILINE))):
@@ -63,9 +66,9 @@ def license_texts(crate: Crate) -> list[str]:
 
 
 def cargo(*arguments: str) -> str:
-    common = ("--features=conclave-cli/jemalloc", "--locked", "--quiet", "--color=never")
-    return subprocess.check_output(["cargo", *arguments, *common], text=True)
+    common = ("--locked", "--quiet", "--color=never")
+    return subprocess.check_output(["cargo", *arguments, *common], encoding="utf-8")
 
 
 if __name__ == "__main__":
-    main(pathlib.Path(sys.argv[1]))
+    main(pathlib.Path(sys.argv[1]), sys.argv[2])

@@ -1,5 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # scripts/package sets the variables
-# The package formats. Each function make_FORMAT packs the folder $work/payload into a file in $work/out.
+# The package formats. Each function make_FORMAT packs the folder $work/payload of one architecture into a file
+# in $finished.
 
 summary="Highly available key management service"
 description="Conclave keeps encryption keys on three or five machines, speaks the protocol
@@ -39,7 +40,7 @@ make_deb() {
   cat >"$root/DEBIAN/control" <<END
 Package: conclave
 Version: $version-$revision
-Architecture: amd64
+Architecture: $architecture
 Maintainer: $maintainer
 Installed-Size: $size_kib
 Depends: libc6 (>= $glibc), libgcc-s1 | libgcc1, passwd
@@ -53,7 +54,7 @@ END
   add_deb_script prerm remove /usr/lib/conclave/before-removal
   add_deb_script postrm remove '[ ! -d /run/systemd/system ] || systemctl daemon-reload'
   dpkg-deb --root-owner-group -Zgzip "-z$gzip_level" --build "$root" \
-    "$work/out/conclave_$version-${revision}_amd64.deb" >/dev/null
+    "$finished/conclave_$version-${revision}_$architecture.deb" >/dev/null
 }
 
 # add_deb_script NAME ACTION COMMAND
@@ -107,11 +108,11 @@ $description
 %doc /usr/share/man/man1/*
 %doc /usr/share/doc/conclave
 END
-  rpmbuild --quiet -bb --target x86_64-linux --buildroot "$root" --dbpath "$work/rpm/database" \
+  rpmbuild --quiet -bb --target "$machine-linux" --buildroot "$root" --dbpath "$work/rpm/database" \
     --define "_topdir $work/rpm" --define "_binary_payload w$gzip_level.gzdio" --define '_build_id_links none' \
     --define '_buildhost localhost' --define 'use_source_date_epoch_as_buildtime 1' \
     --define 'clamp_mtime_to_source_date_epoch 1' "$work/rpm/conclave.spec" >/dev/null
-  mv "$work"/rpm/RPMS/x86_64/*.rpm "$work/out/"
+  mv "$work/rpm/RPMS/$machine"/*.rpm "$finished/"
 }
 
 # The tar file is made for /usr/local.
@@ -121,14 +122,24 @@ make_tar() {
   sed -i 's|/usr/bin/conclave|/usr/local/bin/conclave|' "$work/tar/$name"/lib/systemd/system/*
   sed -i 's|/usr/lib/|/usr/local/lib/|' "$work/tar/$name"/share/p11-kit/modules/*
   sed -i 's|file:///usr/share/|file:///usr/local/share/|' "$work/tar/$name"/share/conclave/*.yml
-  pack_reproducibly "$work/tar" "$name" >"$work/out/$name-linux-x86_64.tar.gz"
+  pack_reproducibly "$work/tar" "$name" >"$finished/$name-linux-$machine.tar.gz"
 }
 
-# The file has the name and the layout that `helm package` gives it.
+# The manual alone, which is the same for all architectures.
+make_book() {
+  local name="conclave-$version-manual"
+  [ "$architecture" = "${architectures[0]}" ] || return 0
+  cp --archive "$work/payload/share/doc/conclave" "$work/$name"
+  pack_reproducibly "$work" "$name" >"$finished/$name.tar.gz"
+}
+
+# The file has the name and the layout that `helm package` gives it. Its pods run only where the image beside it runs.
 make_chart() {
-  mkdir "$work/chart"
-  cp --recursive --no-preserve=mode scripts/packaging/helm/conclave "$work/chart/"
-  pack_reproducibly "$work/chart" conclave >"$work/out/conclave-$version.tgz"
+  local names="${architectures[*]}"
+  mkdir "$scratch/chart"
+  cp --recursive --no-preserve=mode scripts/packaging/helm/conclave "$scratch/chart/"
+  sed -i "s/^  architectures: .*/  architectures: [${names// /, }]/" "$scratch/chart/conclave/values.yaml"
+  pack_reproducibly "$scratch/chart" conclave >"$finished/conclave-$version.tgz"
 }
 
 # pack_reproducibly PARENT NAME: prints a compressed tar file of the folder.
@@ -137,26 +148,60 @@ pack_reproducibly() {
     gzip --no-name "-$gzip_level"
 }
 
-# The image takes the C library and the public CAs from the Debian packages of this machine.
+# Only fills $work/image, for `join_images`. The public CAs come from the Debian package of this machine.
 make_image() {
-  local root="$work/image" package library
-  mkdir -p "$root"/{usr/{bin,lib/x86_64-linux-gnu,lib64,share/conclave},etc/ssl/certs,var/lib/dpkg/status.d}
+  local root="$work/image"
+  mkdir -p "$root"/{usr/{bin,"lib/$machine-linux-gnu",share/conclave},etc/ssl/certs,var/lib/dpkg/status.d}
   cp --archive "$work/payload/bin/conclave" "$root/usr/bin/"
   cp "$work"/payload/share/conclave/{conclave.toml,crates.txt,licenses.txt} LICENSE "$root/usr/share/conclave/"
-
+  ln -s usr/lib "$root/"
   # All libraries of glibc, because a PKCS#11 module may need more of them than the binary does.
-  for library in $(dpkg-query --listfiles libc6:amd64 libgcc-s1:amd64 | grep -E '/x86_64-linux-gnu/[^/]+\.so\.[0-9]+$'); do
-    cp "$library" "$root/usr/lib/x86_64-linux-gnu/"
-  done
-  ln -s usr/lib usr/lib64 "$root/"
-  ln -s ../lib/x86_64-linux-gnu/ld-linux-x86-64.so.2 "$root/usr/lib64/"
+  "add_libraries_for_$architecture" "$root"
   # Not the bundle in /etc, which includes the private CAs of this machine.
   awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
-  # Vulnerability scanners read these files, as in distroless images.
+  # Vulnerability scanners read this file and status.d, as in distroless images.
   cp /etc/os-release "$root/etc/"
-  for package in libc6:amd64 libgcc-s1:amd64 ca-certificates; do
-    dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/${package%:*}"
-    install -D -m 644 -t "$root/usr/share/doc/${package%:*}" "/usr/share/doc/${package%:*}/copyright"
+  record_installed_package "$root" ca-certificates
+}
+
+# add_libraries_for_amd64 ROOT: takes the libraries of this machine.
+add_libraries_for_amd64() {
+  local library
+  for library in $(dpkg-query --listfiles libc6:amd64 libgcc-s1:amd64 | grep -E '/x86_64-linux-gnu/[^/]+\.so\.[0-9]+$'); do
+    cp "$library" "$1/usr/lib/x86_64-linux-gnu/"
   done
-  python3 scripts/packaging/image.py "$root" "$version" "$gzip_level" "$work/out/conclave-$version-image.tar"
+  mkdir "$1/usr/lib64"
+  ln -s usr/lib64 "$1/"
+  ln -s ../lib/x86_64-linux-gnu/ld-linux-x86-64.so.2 "$1/usr/lib64/"
+  record_installed_package "$1" libc6:amd64
+  record_installed_package "$1" libgcc-s1:amd64
+}
+
+# add_libraries_for_arm64 ROOT: downloads the newest libraries of this machine's Debian release.
+add_libraries_for_arm64() {
+  local debian="$work/debian" package
+  update_private_apt arm64
+  unpack_for arm64 "$debian" libc6 libgcc-s1
+  find "$debian" -regex '.*/aarch64-linux-gnu/[^/]+\.so\.[0-9]+' -exec cp -t "$1/usr/lib/aarch64-linux-gnu" {} +
+  ln -s aarch64-linux-gnu/ld-linux-aarch64.so.1 "$1/usr/lib/"
+  for package in libc6 libgcc-s1; do
+    dpkg-deb --field "$debian/$package"_*.deb | sed '1a Status: install ok installed' | record_package "$1" "$package"
+  done
+}
+
+# record_installed_package ROOT PACKAGE
+record_installed_package() {
+  dpkg-query --status "$2" | record_package "$1" "${2%:*}"
+}
+
+# record_package ROOT NAME: adds the status on the standard input, and the licence, which all architectures share.
+record_package() {
+  cat >"$1/var/lib/dpkg/status.d/$2"
+  install -D -m 644 -t "$1/usr/share/doc/$2" "/usr/share/doc/$2/copyright"
+}
+
+join_images() {
+  local name variants=()
+  for name in "${architectures[@]}"; do variants+=("$name:${commits[$name]}:$scratch/$name/image"); done
+  python3 scripts/packaging/image.py "$version" "$gzip_level" "$finished/conclave-$version-image.tar" "${variants[@]}"
 }

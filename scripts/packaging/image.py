@@ -1,9 +1,10 @@
 """Writes a container image without a container engine.
 
-    image.py ROOT VERSION GZIP_LEVEL FILE
+    image.py VERSION GZIP_LEVEL FILE ARCHITECTURE:COMMIT:ROOT...
 
 FILE is an OCI archive. FILE also has the manifest.json of `docker save`, so that every version of Docker loads it.
-The variable CONCLAVE_COMMIT, unless it is empty, becomes the label org.opencontainers.image.revision.
+That format allows one architecture for each tag, so there all but the first have the tag VERSION-ARCHITECTURE.
+COMMIT, unless it is empty, becomes the label org.opencontainers.image.revision.
 """
 
 import datetime
@@ -30,32 +31,40 @@ MEDIA_TYPE = "application/vnd.oci.image"
 TIME = int(os.environ["SOURCE_DATE_EPOCH"])
 
 
-def main(root: pathlib.Path, version: str, gzip_level: int, output: str) -> None:
+def main(version: str, gzip_level: int, output: str, variants: list[str]) -> None:
     files: dict[str, bytes] = {}
 
     def add_blob(kind: str, content: bytes) -> dict[str, object]:
         files[blob_path(content)] = content
         return {"mediaType": f"{MEDIA_TYPE}.{kind}", "digest": digest(content), "size": len(content)}
 
-    layer = pack_layer(root)
-    compressed = gzip.compress(layer, gzip_level, mtime=0)
-    config = encode(describe_image(version, digest(layer)))
-    manifest = {
-        "schemaVersion": 2,
-        "mediaType": f"{MEDIA_TYPE}.manifest.v1+json",
-        "config": add_blob("config.v1+json", config),
-        "layers": [add_blob("layer.v1.tar+gzip", compressed)],
-    }
+    def add_document(kind: str, **fields: object) -> dict[str, object]:
+        return add_blob(kind, encode({"schemaVersion": 2, "mediaType": f"{MEDIA_TYPE}.{kind}", **fields}))
+
+    manifests = []
+    for_docker: list[dict[str, object]] = []
+    for variant in variants:
+        architecture, commit, root = variant.split(":", 2)
+        layer = pack_layer(pathlib.Path(root))
+        compressed = gzip.compress(layer, gzip_level, mtime=0)
+        config = encode(describe_image(version, architecture, commit, digest(layer)))
+        manifest = add_document(
+            "manifest.v1+json",
+            config=add_blob("config.v1+json", config),
+            layers=[add_blob("layer.v1.tar+gzip", compressed)],
+        )
+        manifests.append(manifest | {"platform": {"architecture": architecture, "os": "linux"}})
+        tag = f"conclave:{version}-{architecture}" if for_docker else f"conclave:{version}"
+        for_docker.append({"Config": blob_path(config), "RepoTags": [tag], "Layers": [blob_path(compressed)]})
+
     names = {
         "org.opencontainers.image.ref.name": version,
         "io.containerd.image.name": f"docker.io/library/conclave:{version}",
     }
-    entry = add_blob("manifest.v1+json", encode(manifest)) | {"annotations": names}
-    files["index.json"] = encode({"schemaVersion": 2, "manifests": [entry]})
+    entry = manifests[0] if len(manifests) == 1 else add_document("index.v1+json", manifests=manifests)
+    files["index.json"] = encode({"schemaVersion": 2, "manifests": [entry | {"annotations": names}]})
     files["oci-layout"] = encode({"imageLayoutVersion": "1.0.0"})
-    files["manifest.json"] = encode(
-        [{"Config": blob_path(config), "RepoTags": [f"conclave:{version}"], "Layers": [blob_path(compressed)]}]
-    )
+    files["manifest.json"] = encode(for_docker)
     with tarfile.open(output, "w") as archive:
         for name, content in files.items():
             member = tarfile.TarInfo(name)
@@ -63,14 +72,14 @@ def main(root: pathlib.Path, version: str, gzip_level: int, output: str) -> None
             archive.addfile(member, io.BytesIO(content))
 
 
-def describe_image(version: str, layer_digest: str) -> dict[str, object]:
+def describe_image(version: str, architecture: str, commit: str, layer_digest: str) -> dict[str, object]:
     created = datetime.datetime.fromtimestamp(TIME, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     labels = {"title": "Conclave", "version": version, "licenses": "Apache-2.0"}
-    if commit := os.environ.get("CONCLAVE_COMMIT"):
+    if commit:
         labels["revision"] = commit
     return {
         "created": created,
-        "architecture": "amd64",
+        "architecture": architecture,
         "os": "linux",
         "config": {
             "User": f"{USER_ID}:{USER_ID}",
@@ -120,4 +129,4 @@ def blob_path(content: bytes) -> str:
 
 
 if __name__ == "__main__":
-    main(pathlib.Path(sys.argv[1]), sys.argv[2], int(sys.argv[3]), sys.argv[4])
+    main(sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4:])

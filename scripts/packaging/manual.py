@@ -1,6 +1,8 @@
 """Writes a manual page for every command, from the output of --help.
 
-manual.py BINARY FOLDER
+manual.py BINARY FOLDER [EMULATOR...]
+
+The file BINARY must have the name `conclave`, which the pages repeat.
 """
 
 import concurrent.futures
@@ -20,10 +22,10 @@ ITEM = re.compile(r"^ {2,6}(\S.*?)(?: {2,}(.*))?$")
 SUBCOMMAND = re.compile(r"^  ([a-z][a-z0-9-]*)(?:  |$)", re.MULTILINE)
 
 
-def main(binary: str, folder: pathlib.Path) -> None:
+def main(binary: str, folder: pathlib.Path, emulator: list[str]) -> None:
     def run(*arguments: str) -> str:
         # An empty environment, because --help shows the values of variables.
-        return subprocess.check_output(["conclave", *arguments], executable=binary, env={}, encoding="utf-8")
+        return subprocess.check_output([*emulator, binary, *arguments], env={}, encoding="utf-8")
 
     version = run("--version").strip()
     commands: list[Command] = [()]
@@ -104,4 +106,4 @@ def escape(text: str) -> str:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], pathlib.Path(sys.argv[2]))
+    main(sys.argv[1], pathlib.Path(sys.argv[2]), sys.argv[3:])
