@@ -128,6 +128,10 @@ STEPS = [
         every("scripts/packaging/tests/payloads", "scripts/packaging/helm/test --short"),
         "the contents of the packages, and the Helm chart's manifests",
     ),
+    Check("arm64", "scripts/platforms/check arm64", "the packages for arm64, on an emulated kernel and in a cluster"),
+    Check("windows", "scripts/platforms/check windows", "the client for Windows, under Wine"),
+    Check("macos", "scripts/platforms/check macos", "that the client compiles for macOS", uses_binary=False),
+    Check("workflows", "scripts/platforms/check workflows", "the syntax of GitHub's workflows", uses_binary=False),
     Check("releases", gate(), "the compatibility gate, and the migration from 0.1"),
     Check("s3", "scripts/s3-backups", "backups in an S3 server"),
     Check(
