@@ -79,7 +79,8 @@ class Machines:
         self.folder, self.cgroup = folder, cgroup
         # An overlay's upper layer must not be inside the lower layer, which is the whole root file system.
         self.layers = folder / "layers"
-        shell('mkdir "$layers"; mount -t tmpfs tmpfs "$layers"', layers=self.layers)
+        # The size is only a limit, but `conclave doctor` compares it with the window of the audit log.
+        shell('mkdir "$layers"; mount -t tmpfs -o size=24g tmpfs "$layers"', layers=self.layers)
 
     def root(self, name):
         return self.layers / name / "root"

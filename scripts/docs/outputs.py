@@ -16,7 +16,7 @@ NUMBERS = [
     r"\d{4}-\d\d-\d\d(?:T[\d:.]+Z)?",  # a date or a time
     r"(?<=127\.0\.0\.1:)\d+",  # a port of `conclave dev`
     r"(?<![\w:.-])(?:\d+\.\d(?!\.)|\d{2,})(?![\w-])",  # a log index, a size or a duration
-    r"(?<=leader, )n\d|(?<=isolate )n\d|n\d(?= took over| is the leader)",  # the winner of an election
+    r"(?<=leader, )n\d|(?<=isolate )n\d|(?<=: stop )n\d|n\d(?= took over| is the leader)",  # the winner of an election
 ]
 VARYING = re.compile(rf"(?P<omitted> ?\[…\] ?)|(?P<id>{'|'.join(IDS)})|{'|'.join(NUMBERS)}")
 

@@ -38,14 +38,6 @@ unseal() { read_start_codes "$1" && conclave operator unseal --endpoints "$(endp
 
 restart() { for node; do on "$node" systemctl restart conclave && unseal "$node" || return; done; }
 
-# use_shared_directory NODE...: lets the nodes write to /srv/shared, which all servers mount, from their next start.
-use_shared_directory() {
-  for node; do
-    on "$node" "chown conclave /srv/shared; mkdir -p /etc/systemd/system/conclave.service.d
-      printf '[Service]\nReadWritePaths=/srv/shared\n' >/etc/systemd/system/conclave.service.d/shared.conf; systemctl daemon-reload" || return
-  done
-}
-
 # Stops a server, and empties its data directory.
 wipe() { on "$1" 'systemctl stop conclave; rm -rf /var/lib/conclave'; }
 

@@ -34,29 +34,29 @@ def start_cluster(issuer, node_lifetime):
     guide = Guide("docs/guides/start-a-cluster.md")
     for name, host in HOSTS.items():
         guide.replace(f'"{name}.example.test"', f'"{host}"')
-    guide.replace("/var/backups/conclave", f"{Path.cwd()}/{{node}}/backups")
+    guide.replace("/srv/shared/backups", f"{Path.cwd()}/{{node}}/backups")
+    guide.replace("audit = {", "# audit = {")
+    guide.replace("/usr/lib/softhsm/libsofthsm2.so", str(tools.softhsm_module()))
+    guide.replace('"{node}", pin_file = "pin"', f'"{hsm.LABEL}", pin_file = "../hsm/pin"')
+    guide.replace('node_lifetime = "90d"', f'node_lifetime = "{node_lifetime}"')
     guide.replace(
-        "[issuing_ca]",
+        "[seal]",
         f"""settings = {{ data_dir = "../data", cache_dir = "../cache", start_code_file = "../run/start-code" }}
-[seal]
-type = "pkcs11"
-pkcs11 = {{ module = "{tools.softhsm_module()}", token_label = "{hsm.LABEL}", pin_file = "../hsm/pin" }}
 [issuers.prod]
 {issuer}
 trusts = "two-person"
 subject_prefix = "system:serviceaccount:{{account}}:"
-[issuing_ca]
-node_lifetime = "{node_lifetime}" """,
+[seal]""",
     )
     for name in HOSTS:
         hsm.create_token(Path(name).resolve())
     guide.shell(MACHINES)
-    guide.follow("1. Prepare the machines", "2. Describe the cluster", "3. Install the nodes")
+    guide.follow("1. Prepare the machines", "3. Describe the cluster", "4. Install the nodes")
     servers = start_nodes()
     codes = [Path(name, "run/start-code") for name in HOSTS]
     wait_for("the start codes", lambda: all(code.exists() for code in codes))
     Path("start-codes").write_text("".join(code.read_text() for code in codes))
-    guide.follow("4. Initialize the cluster", "5. Encrypt as an application", "6. Let people and applications in")
+    guide.follow("5. Initialize the cluster", "6. Encrypt")
     for file in Path("setup").glob("*.env"):
         os.environ.update(shlex.split(line)[1].split("=", 1) for line in file.read_text().splitlines())
     shutil.rmtree("shares")
