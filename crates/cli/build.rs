@@ -1,4 +1,4 @@
-//! Tells the program from which commit it is built.
+//! Tells the program from which commit it is built, and sets the size of its stack on Windows.
 //!
 //! The variable `CONCLAVE_COMMIT` has precedence, for builds from an archive; an empty value means
 //! unknown. Otherwise git names the commit, with the suffix `-dirty` if the sources differ from it.
@@ -24,7 +24,19 @@ fn main() -> Result<(), String> {
         "" => println!("cargo::rustc-env=CONCLAVE_BUILD_VERSION={version}"),
         commit => println!("cargo::rustc-env=CONCLAVE_BUILD_VERSION={version} ({commit})"),
     }
+    enlarge_windows_stack();
     Ok(())
+}
+
+/// Gives the main thread the 8 MiB that it has on Linux. The default of 1 MiB is too small for the
+/// tree of commands.
+fn enlarge_windows_stack() {
+    const STACK_BYTES: usize = 8 << 20;
+    if std::env::var_os("CARGO_CFG_WINDOWS").is_some() {
+        let is_msvc = std::env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|it| it == "msvc");
+        let flag = if is_msvc { "/STACK:" } else { "-Wl,--stack," };
+        println!("cargo::rustc-link-arg-bins={flag}{STACK_BYTES}");
+    }
 }
 
 fn parse_given(given: &str) -> Result<String, String> {

@@ -2,13 +2,14 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_input::{Input, Limit};
-use rustix::fs::Access;
+use conclave_platform::files::{create_new, sync_name};
+use conclave_platform::permissions::{read_access, require_creatable};
+use conclave_platform::{Visibility, parent_dir};
 use zeroize::Zeroizing;
 
 use crate::error::SetupError;
@@ -53,12 +54,14 @@ impl<T: Send + Sync + 'static> PrivateFile<T> {
 
 /// Fails unless this user may create files in the directory of `path`.
 pub(crate) fn check_creatable(path: &Path) -> Result<(), SetupError> {
-    rustix::fs::access(directory_of(path), Access::WRITE_OK | Access::EXEC_OK).map_err(|error| {
-        SetupError::File { verb: "create", path: path.to_owned(), source: error.into() }
+    require_creatable(path).map_err(|source| SetupError::File {
+        verb: "create",
+        path: path.to_owned(),
+        source,
     })
 }
 
-/// Creates a complete file with mode 600, whose text `render` makes from a new secret. If another
+/// Creates a complete private file, whose text `render` makes from a new secret. If another
 /// agent creates the file at the same moment, the first file stays, and both agents use its secret.
 pub(crate) fn create_if_missing(path: &Path, render: fn(&str) -> String) -> Result<(), SetupError> {
     if path.exists() {
@@ -79,13 +82,13 @@ pub(crate) fn read(path: &Path, limit: Limit) -> Result<Zeroizing<String>, Setup
     let failed = |source| SetupError::File { verb: "read", path: path.to_owned(), source };
     let refused = |reason| Err(SetupError::Invalid(format!("{} {reason}", path.display())));
     let file = File::open(path).map_err(failed)?;
-    let found = file.metadata().map_err(failed)?;
-    if ![0, rustix::process::geteuid().as_raw()].contains(&found.uid()) {
+    let access = read_access(&file).map_err(failed)?;
+    if !access.has_trusted_owner {
         return refused(
             "belongs to another user, who could use the agent; give the name of a new file",
         );
     }
-    if found.mode() & 0o027 != 0 {
+    if access.is_writable_by_others || access.exposure.is_some() {
         return refused(
             "is open to other users; delete the file, and the agent creates a new key at its next start",
         );
@@ -94,16 +97,12 @@ pub(crate) fn read(path: &Path, limit: Limit) -> Result<Zeroizing<String>, Setup
 }
 
 fn create(path: &Path, text: &str) -> io::Result<()> {
-    let dir = directory_of(path);
-    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    let create = |temporary: &Path| create_new(temporary, Visibility::Private);
+    let mut file = tempfile::Builder::new().make_in(parent_dir(path), create)?;
     file.write_all(text.as_bytes())?;
     file.as_file().sync_all()?;
     match file.persist_noclobber(path) {
         Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
-        _ => File::open(dir)?.sync_all(),
+        _ => sync_name(path),
     }
-}
-
-fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

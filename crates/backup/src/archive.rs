@@ -6,8 +6,8 @@ use conclave_audit::archive::FILE_BYTES_MAX;
 use tokio::io::AsyncReadExt;
 
 use crate::error::BackupError;
+use crate::location::Location;
 use crate::neighbours::{NODE_WAIT_MAX, archive_neighbour};
-use crate::repository::Location;
 use crate::storage::{ObjectReader, Storage};
 
 /// An open archive. It has no way to delete a file.

@@ -185,8 +185,8 @@ mod tests {
     use conclave_replica::recovery::INDEX_GAP;
 
     use super::*;
+    use crate::location::Location;
     use crate::manifest::{FORMAT, backup_id, encode_manifest};
-    use crate::repository::Location;
 
     /// Writes manifests without data.
     struct Domain(SigningKey);

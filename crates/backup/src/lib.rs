@@ -27,44 +27,78 @@
 //! - `journal`: writes and reads the changes that are newer than a backup.
 //!   `journal_retention` decides which of them may go.
 //! - `archive`: the same storage under another location, for the audit archive.
+//!
+//! Backups need Linux. On macOS and Windows, the crate only reads an audit archive.
+
+#![cfg_attr(
+    not(target_os = "linux"),
+    expect(dead_code, reason = "backups use the rest of the storage")
+)]
 
 mod archive;
+#[cfg(target_os = "linux")]
 mod catalog;
+#[cfg(target_os = "linux")]
 mod create;
+#[cfg(target_os = "linux")]
 mod download;
 mod error;
+#[cfg(target_os = "linux")]
 mod identity;
+#[cfg(target_os = "linux")]
 mod journal;
+#[cfg(target_os = "linux")]
 mod journal_retention;
+#[cfg(target_os = "linux")]
 mod local;
+mod location;
+#[cfg(target_os = "linux")]
 mod manifest;
 mod neighbours;
+#[cfg(not(target_os = "linux"))]
+mod read_only;
+#[cfg(target_os = "linux")]
 mod repository;
+#[cfg(target_os = "linux")]
 mod retention;
 mod root;
 #[cfg(feature = "s3")]
 mod s3;
+#[cfg(target_os = "linux")]
 mod scratch;
+#[cfg(target_os = "linux")]
 mod shared_segments;
 mod storage;
+#[cfg(target_os = "linux")]
 mod verify;
 
 pub use archive::ArchiveStore;
+#[cfg(target_os = "linux")]
 pub use catalog::{Catalog, ListedBackup};
+#[cfg(target_os = "linux")]
 pub use create::{BackupSource, CreatedBackup};
+#[cfg(target_os = "linux")]
 pub use download::AuditLoss;
 pub use error::{BackupError, Defect};
+#[cfg(target_os = "linux")]
 pub use identity::identity_object;
+#[cfg(target_os = "linux")]
 pub use journal::{
     CHANGES_FORMAT, Chain, ChangeSpan, Damage, EncodedObject, JOURNAL_FORMAT, Journal,
     JournalCoverage, JournalFault, JournalObject, JournalProblem, OBJECT_BYTES_MAX, ObjectName,
     Scrubbed, read_restores, write_restores,
 };
+pub use location::Location;
+#[cfg(target_os = "linux")]
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
 pub use neighbours::{archive_neighbour, directory_neighbour};
-pub use repository::{Location, Repository};
+#[cfg(target_os = "linux")]
+pub use repository::Repository;
+#[cfg(target_os = "linux")]
 pub use retention::Pruned;
 #[cfg(feature = "s3")]
 pub use s3::xml as s3_xml;
+#[cfg(target_os = "linux")]
 pub use shared_segments::SharedSegments;
+#[cfg(target_os = "linux")]
 pub use verify::{DownloadedBackup, VerifiedSegments, read_segment};

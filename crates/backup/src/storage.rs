@@ -5,7 +5,10 @@ use std::time::SystemTime;
 
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncSeek};
 
-use crate::local::LocalStorage;
+#[cfg(target_os = "linux")]
+pub(crate) use crate::local::LocalStorage;
+#[cfg(not(target_os = "linux"))]
+pub(crate) use crate::read_only::LocalStorage;
 #[cfg(feature = "s3")]
 use crate::s3::S3Storage;
 

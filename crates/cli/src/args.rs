@@ -2,18 +2,30 @@
 
 use std::io::Write;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::global::{GlobalOptions, choose_domain_variable, find_ignored_domain_variable};
 use crate::{
-    agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, flag_warnings::find_warnings, help,
-    old_syntax, output, server::ServerArgs,
+    agent::AgentArgs, bench::BenchArgs, commands, flag_warnings::find_warnings, help, linux_only,
+    old_syntax, output,
 };
 
 /// The commands that allow core dumps and tracing. Every other command may hold a share, a private
 /// key or a plaintext. `dev` has only throw-away secrets, and the user's program under `--exec` would
 /// inherit the limit for core files.
 const UNHARDENED: [&str; 1] = ["dev"];
+
+/// The commands that compute the root key from shares. Like a node, they keep secrets on
+/// `memfd_secret` pages. All other commands let a laptop hibernate.
+const WITH_ROOT_KEY: [&str; 7] = [
+    "backup import-keys",
+    "backup restore",
+    "drill restore",
+    "migrate",
+    "recover begin",
+    "standby lost-changes",
+    "standby promote",
+];
 
 /// A replicated key management service.
 #[derive(Debug, Parser)]
@@ -29,12 +41,15 @@ pub(crate) struct Cli {
     /// Whether the process must forbid core dumps and tracing before it reads any input.
     #[arg(skip)]
     pub(crate) needs_hardening: bool,
+    /// Whether the command is one of [`WITH_ROOT_KEY`].
+    #[arg(skip)]
+    pub(crate) holds_root_key: bool,
 }
 
 impl Cli {
     /// Parses the arguments of the process. Exits after printing help or a usage error.
     pub(crate) fn parse_or_exit() -> Self {
-        let build = || choose_domain_variable(Self::command());
+        let build = || choose_domain_variable(linux_only::add_missing(Self::command()));
         let words: Vec<_> = std::env::args_os().collect();
         let is_named = |command: &clap::Command| {
             let mut names = command.get_all_aliases().chain([command.get_name()]);
@@ -47,12 +62,23 @@ impl Cli {
             }
             exit_with(&error)
         });
+        let path = command_path(&matches);
+        if let Some(error) = linux_only::refuse(&path).filter(|_| !cfg!(target_os = "linux")) {
+            exit_with(&error);
+        }
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let mut warnings = find_warnings(&command, &matches);
         warnings.extend(find_ignored_domain_variable());
         let needs_hardening = matches.subcommand_name().is_none_or(needs_hardening);
-        Self { warnings, needs_hardening, ..cli }
+        let holds_root_key = WITH_ROOT_KEY.contains(&path.as_str());
+        Self { warnings, needs_hardening, holds_root_key, ..cli }
     }
+}
+
+/// The names of the given command and its subcommands, such as `key policy put`.
+fn command_path(matches: &ArgMatches) -> String {
+    let levels = std::iter::successors(matches.subcommand(), |(_, below)| below.subcommand());
+    levels.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
 fn needs_hardening(command: &str) -> bool {
@@ -72,15 +98,18 @@ fn exit_with(error: &clap::Error) -> ! {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a throw-away cluster on this machine.
-    Dev(DevArgs),
+    #[cfg(target_os = "linux")]
+    Dev(crate::dev::DevArgs),
     /// Run one node.
-    Server(ServerArgs),
+    #[cfg(target_os = "linux")]
+    Server(crate::server::ServerArgs),
     /// Serve AWS KMS, Kubernetes, transit, PKCS#11 and KMIP, with the client certificate.
     Agent(AgentArgs),
     /// Serve the web console.
     Console(commands::console::ConsoleArgs),
     /// Set up the machines of a cluster from a short description.
     #[command(subcommand)]
+    #[cfg(target_os = "linux")]
     Cluster(commands::cluster::ClusterCommand),
     /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
@@ -90,6 +119,7 @@ pub(crate) enum Command {
     Certificate(commands::certificate::CertificateCommand),
     /// Try an HSM or a TPM before a node uses it.
     #[command(subcommand)]
+    #[cfg(target_os = "linux")]
     Hsm(commands::hsm::HsmCommand),
     /// Initialize the cluster, unseal and seal nodes, and replace shares.
     #[command(subcommand)]
@@ -110,6 +140,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Upgrade(commands::upgrade::UpgradeCommand),
     /// Migrate a data directory of version 0.1 (format 1) to a new node, offline.
+    #[cfg(target_os = "linux")]
     Migrate(commands::migrate::MigrateArgs),
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
@@ -212,6 +243,15 @@ pub(crate) enum Command {
     Options,
 }
 
+impl Command {
+    pub(crate) fn is_node(&self) -> bool {
+        cfg_select! {
+            target_os = "linux" => matches!(self, Self::Server(_)),
+            _ => false,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -236,6 +276,16 @@ mod tests {
         }
         for name in UNHARDENED {
             assert!(tree.find_subcommand(name).is_some(), "there is no command {name}");
+        }
+    }
+
+    #[test]
+    fn the_commands_with_the_root_key_exist_and_take_shares() {
+        let tree = Cli::command();
+        for path in WITH_ROOT_KEY {
+            let command =
+                path.split(' ').try_fold(&tree, clap::Command::find_subcommand).expect(path);
+            assert!(!command.has_subcommands() && has_option(command, "share-file"), "{path}");
         }
     }
 

@@ -14,6 +14,7 @@ use conclave_envelope::EnvelopeError;
 use conclave_neighbour::NeighbourError;
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
 use conclave_proto::{Exception, RefusalCause};
+#[cfg(target_os = "linux")]
 use conclave_server::recovery::RecoverError;
 use serde_json::json;
 use thiserror::Error;
@@ -122,6 +123,7 @@ impl From<NeighbourError> for CliError {
     }
 }
 
+#[cfg(target_os = "linux")]
 impl From<RecoverError> for CliError {
     fn from(error: RecoverError) -> Self {
         match error {

@@ -4,11 +4,17 @@
 //! (clients and printing), `error` (exit codes and hints), `output`, `files` and `values` (parsers
 //! for option values).
 
+#![cfg_attr(
+    not(target_os = "linux"),
+    expect(dead_code, reason = "the commands of `linux_only` use the rest")
+)]
+
 mod agent;
 mod app;
 mod args;
 mod bench;
 mod commands;
+#[cfg(target_os = "linux")]
 mod dev;
 mod error;
 mod files;
@@ -16,9 +22,11 @@ mod flag_warnings;
 mod global;
 mod help;
 mod key_arg;
+mod linux_only;
 mod old_syntax;
 mod output;
 mod recovery_file;
+#[cfg(target_os = "linux")]
 mod server;
 mod service;
 mod start_codes;
@@ -29,9 +37,8 @@ mod values;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
-use conclave_memory::ProcessHardening;
-use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
+use conclave_memory::{PageKind, ProcessHardening};
+use conclave_platform::signals::survive_file_size_limit;
 
 use crate::{
     app::App,
@@ -44,21 +51,30 @@ use crate::{
 #[global_allocator]
 static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 
-const UNLOCKED_SECRETS: &str = "secrets were in memory that could not be locked, and may have been swapped out; raise `ulimit -l`";
+const UNLOCKED_SECRETS: &str = if cfg!(windows) {
+    "secrets were in memory that could not be locked, and may have been swapped out; this user needs the right to increase a process's working set"
+} else {
+    "secrets were in memory that could not be locked, and may have been swapped out; raise `ulimit -l`"
+};
 
 fn main() -> ExitCode {
     let cli = Cli::parse_or_exit();
     if cli.needs_hardening {
         let _ = ProcessHardening::apply();
     }
+    if cli.holds_root_key {
+        conclave_memory::prepare(PageKind::Secret);
+    }
     let app = App::new(cli.global);
     files::skipped::set_format(app.output());
     let mut warnings = cli.warnings;
     warnings.iter().for_each(|warning| app.print_warning(&format!("warning: {warning}")));
-    let is_node = matches!(cli.command, Command::Server(_));
+    let is_node = cli.command.is_node();
     let done = match cli.command {
         // Both commands build their own runtime. `dev` returns the exit code of `--exec`.
+        #[cfg(target_os = "linux")]
         Command::Dev(args) => dev::run(&args),
+        #[cfg(target_os = "linux")]
         Command::Server(args) => server::run(&app, &args).map(|()| ExitCode::SUCCESS),
         command => tokio::runtime::Builder::new_multi_thread()
             .enable_all()
@@ -88,17 +104,20 @@ fn main() -> ExitCode {
 }
 
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
-    // With a handler, a write beyond `ulimit -f` is an error, and the partial file is removed.
-    let _ = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()));
+    // The command then removes its partial file.
+    survive_file_size_limit();
     match command {
+        #[cfg(target_os = "linux")]
         Command::Dev(_) | Command::Server(_) => {
             Err(CliError::Usage("dev and server run by themselves".to_owned()))
         }
         Command::Console(args) => commands::console::run(app, args).await,
         Command::Agent(args) => agent::run(app, args).await,
+        #[cfg(target_os = "linux")]
         Command::Cluster(command) => commands::cluster::run(app, &command),
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Certificate(command) => commands::certificate::run(app, command).await,
+        #[cfg(target_os = "linux")]
         Command::Hsm(command) => commands::hsm::run(app, command).await,
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
@@ -106,6 +125,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Link(command) => commands::link::run(app, command).await,
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Upgrade(command) => commands::upgrade::run(app, command).await,
+        #[cfg(target_os = "linux")]
         Command::Migrate(args) => commands::migrate::run(app, &args).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
         Command::Standby(command) => commands::standby::run(app, command).await,

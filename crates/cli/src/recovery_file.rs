@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_client::Client;
+#[cfg(target_os = "linux")]
 pub(crate) use conclave_client::settings::recovery_file::read;
 use conclave_client::settings::recovery_file::{append, read_or_create};
 use conclave_neighbour::Neighbour;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use conclave_neighbour::stderr::{QueuedStderr, flush_before_exit, health};
 use conclave_neighbour::{Neighbour, hanging};
-use sd_notify::NotifyState;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -56,9 +55,10 @@ pub(crate) async fn announce(format: Format, json: Value, text: String) {
     {
         log(&format!("warning: cannot write to standard output: {error}"));
     }
+    #[cfg(target_os = "linux")]
     tokio::spawn(async {
         let systemd = Neighbour::new("the socket in NOTIFY_SOCKET");
-        let sent = systemd.call(|| sd_notify::notify(&[NotifyState::Ready])).await;
+        let sent = systemd.call(|| sd_notify::notify(&[sd_notify::NotifyState::Ready])).await;
         if let Err(error) = sent.map_err(io::Error::from).flatten() {
             log(&format!(
                 "warning: cannot tell systemd of the start: {error}; check NOTIFY_SOCKET"

@@ -54,12 +54,12 @@ pub(crate) struct StartCodes {
     /// message: an attacker may have written the text.
     #[arg(long = "start-code", value_name = "NAME=CODE")]
     given: Vec<NamedCode>,
-    /// Files with a line NAME CODE for each node, separated by colons.
+    /// Files with a line NAME CODE for each node, separated by colons, or by semicolons on Windows.
     #[arg(
         long = "start-code-files",
         env = "CONCLAVE_START_CODES",
         value_name = "FILE:…",
-        value_delimiter = ':',
+        value_delimiter = if cfg!(windows) { ';' } else { ':' },
         default_value = NODE_FILE,
         hide_env_values = true
     )]

@@ -120,6 +120,8 @@ impl DrillRunner {
         }
         let mut command = Command::new(&self.program);
         command.env_clear().stdin(Stdio::null());
+        let essential = conclave_platform::process::ESSENTIAL_VARIABLES.iter();
+        command.envs(essential.filter_map(|name| Some((name, std::env::var_os(name)?))));
         command.args(["drill", plan.subcommand(), "--output=json"]);
         let mut report_flag = OsString::from("--report-dir=");
         report_flag.push(&self.report_dir);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_crypto::Secret;
 use conclave_input::{Input, InputError, Limit, decode_verbatim};
+use conclave_platform::Exposure;
 use zeroize::Zeroizing;
 
 /// The maximum length of a PIN, in bytes. The PIN of a cloud HSM is `user:password`.
@@ -103,7 +104,9 @@ fn from_file(path: &Path) -> Result<PinReadings, PinError> {
     let read = Input::open_private(path).and_then(|input| input.bytes(PIN_FILE));
     let saved = read.map_err(|error| match error {
         InputError::Io { path, source } => PinError::Read { path, reason: source.to_string() },
-        InputError::OpenToAll { path, mode } => PinError::WorldAccessible { path, mode },
+        InputError::OpenToAll { path, exposure: Exposure::Mode(mode) } => {
+            PinError::WorldAccessible { path, mode }
+        }
         other => PinError::TooLarge(other.to_string()),
     })?;
     let decoded = decode_verbatim(&saved).map_err(|_| PinError::NotText)?;

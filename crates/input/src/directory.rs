@@ -1,8 +1,9 @@
 //! Finds the files of one kind in a folder tree of bounded size.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use conclave_platform::files::FileId;
 
 use crate::error::InputError;
 
@@ -36,20 +37,20 @@ pub fn find_files(dir: &Path, extension: &str) -> Result<FoundFiles, InputError>
 struct Search<'a> {
     root: &'a Path,
     extension: &'a str,
-    /// The device and inode of each folder above the current entry.
-    ancestors: Vec<(u64, u64)>,
+    /// The directories above the current entry.
+    ancestors: Vec<FileId>,
     entries: usize,
     found: FoundFiles,
 }
 
 impl Search<'_> {
     fn visit_folder(&mut self, dir: &Path) -> Result<(), InputError> {
-        let found = fs::metadata(dir).map_err(InputError::io(dir))?;
-        if self.ancestors.contains(&(found.dev(), found.ino())) {
+        let id = FileId::of(dir).map_err(InputError::io(dir))?;
+        if self.ancestors.contains(&id) {
             return Err(InputError::LinkLoop { path: dir.to_owned() });
         }
         self.check(self.ancestors.len(), FOLDER_DEPTH_MAX, "levels of subfolders")?;
-        self.ancestors.push((found.dev(), found.ino()));
+        self.ancestors.push(id);
         for entry in fs::read_dir(dir).map_err(InputError::io(dir))? {
             self.entries += 1;
             self.check(self.entries, FOLDER_ENTRIES_MAX, "files and subfolders")?;

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use conclave_platform::Exposure;
+
 use crate::encoding::TextError;
 
 /// The largest size of one kind of input, with the words for a refusal.
@@ -58,8 +60,8 @@ pub enum InputError {
     LineTooLong { path: PathBuf, line: u64, limit: Limit },
     #[error("{path}: {source}")]
     NotText { path: PathBuf, source: TextError },
-    #[error("{path} is open to every user (mode {mode:03o}); run `chmod 600` on it")]
-    OpenToAll { path: PathBuf, mode: u32 },
+    #[error("{path} is {exposure}")]
+    OpenToAll { path: PathBuf, exposure: Exposure },
     #[error("{path} is a link to a folder that contains the link; remove the link")]
     LinkLoop { path: PathBuf },
     #[error("{path} is a device, pipe or socket; a folder may have only regular files to read")]

@@ -2,9 +2,9 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, Read};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use conclave_platform::permissions::read_access;
 use zeroize::Zeroizing;
 
 use crate::encoding::{DETECTION_BYTES, Encoding, MARK, TextError, decode_text, pem_text};
@@ -88,11 +88,10 @@ impl<'a> Input<'a> {
     /// If the system refuses, or every user has access to the file or pipe.
     pub fn open_private(path: &Path) -> Result<Self, InputError> {
         let file = File::open(path).map_err(InputError::io(path))?;
-        let found = file.metadata().map_err(InputError::io(path))?;
-        // For a device or a folder, `chmod` would be harmful advice.
-        if found.mode() & 0o007 != 0 && (found.is_file() || found.file_type().is_fifo()) {
-            let mode = found.mode() & 0o777;
-            return Err(InputError::OpenToAll { path: path.to_owned(), mode });
+        let access = read_access(&file).map_err(InputError::io(path))?;
+        // For a device or a directory, `chmod` would be harmful advice.
+        if let Some(exposure) = access.exposure.filter(|_| !access.is_special) {
+            return Err(InputError::OpenToAll { path: path.to_owned(), exposure });
         }
         Ok(Self::from_reader(path, file))
     }

@@ -67,8 +67,8 @@ pub(crate) enum Backing {
 /// Limits new pages to the kind `best` or weaker, maps the first pages, and returns the kind
 /// obtained. Existing mappings stay.
 ///
-/// The result shows the level of protection before any secret exists. The limit is for systems that
-/// hibernate, because `memfd_secret` pages prevent hibernation.
+/// The result shows the level of protection before any secret exists. Without this call, the limit is
+/// [`PageKind::Locked`], because `memfd_secret` pages would keep a laptop from hibernating.
 pub fn prepare(best: PageKind) -> PageKind {
     let mut arena = ARENA.lock();
     arena.best = best;
@@ -175,7 +175,7 @@ unsafe impl Send for Block {}
 impl Arena {
     const fn new() -> Self {
         Self {
-            best: PageKind::Secret,
+            best: PageKind::Locked,
             newest: None,
             blocks: Vec::new(),
             open: [const { Vec::new() }; CLASSES],

@@ -1,8 +1,8 @@
 //! Protected memory for secrets: never swapped, never dumped, and wiped on free.
 //!
-//! - [`SecretBytes`] holds a secret in an arena of protected pages. The arena prefers
-//!   `memfd_secret`, which also removes the pages from the kernel's direct map. The fallbacks are
-//!   locked anonymous pages and then the heap; [`Usage`] reports the outcome.
+//! - [`SecretBytes`] holds a secret in an arena of protected pages. The pages are locked, and
+//!   a node asks for `memfd_secret` with [`prepare`], which also removes them from the kernel's
+//!   direct map. The last fallback is the heap; [`Usage`] reports the outcome.
 //! - [`SecretBox`] holds any value in that arena.
 //! - [`HEAP`] wipes all ordinary memory on free, including copies made by libraries.
 //! - [`with_wiped_stack`] wipes the copies that a piece of work has left on the stack.
@@ -15,8 +15,8 @@
 //! The crate cannot hide a secret from code in the same process, or from a root user who loads
 //! kernel modules. Other copies on the stack, and aws-lc's heap, are not covered either.
 //!
-//! **Architecture invariant:** `unsafe` appears only in this crate and in the aws-lc bindings of
-//! `conclave-crypto`.
+//! **Architecture invariant:** `unsafe` appears only in this crate, in `conclave-platform`, in the
+//! aws-lc bindings of `conclave-crypto` and in the PKCS#11 library.
 
 mod arena;
 mod boxed;

@@ -2,12 +2,11 @@
 //! loses log lines and counts them, but goes on serving.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use conclave_platform::process::duplicate_stderr;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Several thousand lines, which outlast the restart of a log collector.
@@ -24,8 +23,7 @@ pub struct QueuedStderr;
 impl Write for QueuedStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         // A write through `io::stderr` would hold that handle's lock while it hangs.
-        let open = || io::stderr().as_fd().try_clone_to_owned().map(File::from);
-        QUEUE.get_or_init(|| LineQueue::start(open())).push(line);
+        QUEUE.get_or_init(|| LineQueue::start(duplicate_stderr())).push(line);
         Ok(line.len())
     }
 
@@ -160,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_failed_write_is_counted_and_named() {
-        let queue = LineQueue::start(File::options().write(true).open("/dev/full"));
+        let queue = LineQueue::start(std::fs::File::options().write(true).open("/dev/full"));
         queue.push(b"line\n");
         queue.wait_until_empty(PATIENT);
         assert_eq!(queue.health().lines_dropped, 1);

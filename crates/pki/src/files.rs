@@ -1,30 +1,30 @@
 //! Certificate and key files. Writes are durable and never overwrite; reads have a size limit.
 
 use std::{
-    fs::{File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
 use conclave_input::{Input, InputError};
+use conclave_platform::Visibility;
+use conclave_platform::files::{create_new, sync_name};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-/// Creates and syncs a file readable only by the owner (mode 0600).
+/// Creates and syncs a file readable only by the owner (mode 0600 on Unix).
 ///
 /// # Errors
 /// If the file exists, or cannot be written and synced. A partly written file is removed.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
-    create(path, bytes, 0o600)
+    create(path, bytes, Visibility::Private)
 }
 
-/// Creates and syncs a world-readable file (mode 0644, less the umask).
+/// Creates and syncs a file that others may read (mode 0644 on Unix, less the umask).
 ///
 /// # Errors
 /// See [`write_private`].
 pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
-    create(path, bytes, 0o644)
+    create(path, bytes, Visibility::Public)
 }
 
 /// Why a file could not be read or written.
@@ -42,30 +42,21 @@ pub enum FileError {
     Read(#[from] InputError),
 }
 
-fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
-    let mut file = match OpenOptions::new().write(true).create_new(true).mode(mode).open(path) {
+fn create(path: &Path, bytes: &[u8], visibility: Visibility) -> Result<(), FileError> {
+    let mut file = match create_new(path, visibility) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             return Err(FileError::Exists(path.to_owned()));
         }
         Err(error) => return Err(write_error(path, error)),
     };
-    let written = file
-        .write_all(bytes)
-        .and_then(|()| file.sync_all())
-        .and_then(|()| File::open(parent_dir(path))?.sync_all());
+    let written =
+        file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| sync_name(path));
     written.map_err(|error| {
         // Leave no partial key behind. If the removal fails too, the write error matters more.
         let _ = std::fs::remove_file(path);
         write_error(path, error)
     })
-}
-
-fn parent_dir(path: &Path) -> &Path {
-    match path.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => dir,
-        _ => Path::new("."),
-    }
 }
 
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {

@@ -84,13 +84,14 @@ use conclave_api::xks::xks_router;
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
 use conclave_neighbour::Neighbour;
 use conclave_neighbour::stderr::flush_before_exit;
+use conclave_platform::signals::Hangups;
 use conclave_transport::{
     API_PROFILE, Listener, PEER_PROFILE, Quota, SIGV4_PROFILE, reserve_descriptors,
 };
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, mpsc, watch};
 use tracing::{error, info, warn};
 
@@ -199,7 +200,7 @@ async fn serve(
     let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Signals)?;
 
-    let hangup = signal(SignalKind::hangup()).map_err(StartError::Signals)?;
+    let hangup = Hangups::catch().map_err(StartError::Signals)?;
     let listeners = 2 + sigv4_listener.iter().chain(&xks_listener).count() as u64;
     let quota = Quota {
         connections: reserve_descriptors(config.limits.connections, listeners),
@@ -302,7 +303,7 @@ async fn serve(
 }
 
 /// Starts the loops that run with and without a domain.
-fn start_node_tasks(node: &Arc<Node>, config_path: &Path, hangup: unix::Signal) {
+fn start_node_tasks(node: &Arc<Node>, config_path: &Path, hangup: Hangups) {
     let tasks = &node.tasks;
     let reloader = (Arc::clone(&node.certificates), Arc::new(Mutex::new(hangup)));
     tasks.keep_running("TLS reload", reloader, |(certificates, hangup)| async move {

@@ -1,6 +1,6 @@
 //! Fits the connection quota to the process's limit on file descriptors.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use conclave_platform::process::raise_descriptor_limit;
 use tracing::warn;
 
 /// Descriptors reserved for files and outgoing connections. A flood of clients must not lock the
@@ -10,13 +10,7 @@ const RESERVED: u64 = 1_024;
 /// Raises the soft limit to the hard limit. Returns the number of connections for each of the
 /// `listeners`, at most `wanted`.
 pub fn reserve_descriptors(wanted: usize, listeners: u64) -> usize {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    let current = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
-        Err(_) => limit.current,
-    };
-    let possible = connections_that_fit(wanted, listeners, current);
+    let possible = connections_that_fit(wanted, listeners, raise_descriptor_limit());
     if possible < wanted {
         warn!(
             possible,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use conclave_platform::process::allow_lingering_connections;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tracing::{debug, warn};
@@ -49,7 +50,7 @@ pub struct Listener<A> {
 /// If the address is in use or not available.
 pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
+    allow_lingering_connections(&socket)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }

@@ -8,7 +8,11 @@ use conclave_transport::{Accept, ByteStream};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::socket_file::{SocketFile, SocketReport, require_no_other_file};
+use super::listening::SocketReport;
+#[cfg(windows)]
+use super::no_socket_file::{SocketFile, require_no_other_file};
+#[cfg(unix)]
+use super::socket_file::{SocketFile, require_no_other_file};
 use crate::error::SetupError;
 use crate::followed_file::use_file;
 use crate::private_file::check_creatable;

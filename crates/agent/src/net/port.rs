@@ -8,10 +8,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use conclave_input::time::now_ms;
+use conclave_platform::process::allow_lingering_connections;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::listener::Listener;
-use super::socket_file::BACKLOG;
+use super::listening::BACKLOG;
 use crate::error::SetupError;
 
 /// A bound port that still refuses connections.
@@ -28,7 +29,9 @@ impl ReservedPort {
     pub fn reserve(address: SocketAddr) -> Result<Self, SetupError> {
         let bind = |is_exclusive: bool| -> io::Result<Self> {
             let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            socket.set_reuseaddr(!is_exclusive)?;
+            if !is_exclusive {
+                allow_lingering_connections(&socket)?;
+            }
             socket.bind(address)?;
             let address = socket.local_addr()?;
             Ok(Self { socket, address, exclusive_since_ms: is_exclusive.then(now_ms) })
@@ -51,7 +54,7 @@ impl ReservedPort {
     pub(crate) fn listen(self) -> Result<(TcpListener, SocketAddr), SetupError> {
         let Self { socket, address, .. } = self;
         // The connections inherit the option, so that their remains do not block the next start.
-        let listener = socket.set_reuseaddr(true).and_then(|()| socket.listen(BACKLOG));
+        let listener = allow_lingering_connections(&socket).and_then(|()| socket.listen(BACKLOG));
         Ok((listener.map_err(|error| listen_error(address, &error))?, address))
     }
 

@@ -15,10 +15,10 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::listening::{BACKLOG, SocketReport};
 use crate::error::SetupError;
 use crate::followed_file::use_file;
 
-pub(crate) const BACKLOG: u32 = 1_024;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a stopping agent waits for the removal of the file. The next start replaces one that stays.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,15 +33,6 @@ pub(crate) struct SocketFile {
     mode: u32,
     next_check: BoxFuture<'static, CheckResult>,
     report: watch::Sender<SocketReport>,
-}
-
-/// The last event in the life of the file.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct SocketReport {
-    /// Whether new clients cannot reach the agent.
-    pub(crate) is_lost: bool,
-    /// For the log.
-    pub(crate) line: String,
 }
 
 struct BoundSocket {

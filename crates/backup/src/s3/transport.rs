@@ -63,9 +63,12 @@ impl Transport {
             .http1_only()
             .user_agent(&settings.user_agent)
             .dns_resolver(resolver.clone())
-            .connect_timeout(settings.connect_limit)
-            // The kernel sees the acknowledgements, and so notices a dead link during an upload.
-            .tcp_user_timeout(settings.stall_limit.max(Duration::from_secs(30)));
+            .connect_timeout(settings.connect_limit);
+        // The kernel sees the acknowledgements, and so notices a dead link during an upload.
+        #[cfg(target_os = "linux")]
+        {
+            builder = builder.tcp_user_timeout(settings.stall_limit.max(Duration::from_secs(30)));
+        }
         builder = if settings.accepts_any_certificate {
             builder.tls_danger_accept_invalid_certs(true)
         } else {

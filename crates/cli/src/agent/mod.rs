@@ -37,7 +37,7 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
     service::begin();
     let domains = load_domains(app).await?.with_fallbacks(args.renew.policy().is_some()).await;
     let protocols = Protocol::list(&args, &domains)?;
-    // Blocking: it only reads /proc, and asks whether standard error is a terminal.
+    // Blocking: it only asks whether standard error is a terminal.
     let stop = app.service_stop()?.shared();
     let servers = tokio::select! {
         servers = start(app, &domains, &protocols, args.allow_group, stop.clone()) => servers?,

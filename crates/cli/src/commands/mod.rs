@@ -7,7 +7,9 @@ mod answers;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod certificate;
+#[cfg(target_os = "linux")]
 pub(crate) mod cluster;
+mod cluster_workspace;
 pub(crate) mod completions;
 pub(crate) mod console;
 pub(crate) mod crypto;
@@ -15,10 +17,12 @@ pub(crate) mod doctor;
 pub(crate) mod domain;
 pub(crate) mod drill;
 pub(crate) mod grant;
+#[cfg(target_os = "linux")]
 pub(crate) mod hsm;
 pub(crate) mod identity;
 pub(crate) mod key;
 pub(crate) mod link;
+#[cfg(target_os = "linux")]
 pub(crate) mod migrate;
 pub(crate) mod node;
 pub(crate) mod operator;

@@ -11,6 +11,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use conclave_platform::StopSignal;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
 };
@@ -59,7 +60,7 @@ pub(super) async fn run(
     let signal = loop {
         tokio::select! {
             biased;
-            signal = signals.next() => break Some(signal),
+            signal = signals.next() => break Some(to_signal(signal)),
             // Ctrl-C can end the shell before `dev` notices its own signal.
             status = job.shell.wait() => {
                 break (status?.signal() == Some(Signal::INT.as_raw())).then_some(Signal::INT);
@@ -78,6 +79,14 @@ pub(super) async fn run(
         Some(number) => exit_code_of_signal(number),
         None => status.code().and_then(|it| u8::try_from(it).ok()).unwrap_or(1).into(),
     })
+}
+
+pub(super) fn to_signal(stop: StopSignal) -> Signal {
+    match stop {
+        StopSignal::Terminate => Signal::TERM,
+        StopSignal::Interrupt => Signal::INT,
+        StopSignal::Hangup => Signal::HUP,
+    }
 }
 
 /// The exit code by which a shell reports the end by a signal.

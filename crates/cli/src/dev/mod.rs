@@ -152,7 +152,7 @@ async fn start_and_run(
     };
     let (environment, serving) = tokio::select! {
         started = starting => started?,
-        signal = signals.next() => return Ok(codes.before_command(signal.as_raw())),
+        signal = signals.next() => return Ok(codes.before_command(exec::to_signal(signal).as_raw())),
     };
     let _console = if args.console { Some(console::start(dir, &environment).await?) } else { None };
     print_ready()?;

@@ -2,11 +2,10 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat};
+use conclave_platform::files::{create_new, create_unnamed, is_special, link_unnamed, sync_name};
+use conclave_platform::{Visibility, parent_dir};
 
 use crate::error::CliError;
 
@@ -24,11 +23,11 @@ pub(crate) struct AtomicFile {
 }
 
 impl AtomicFile {
-    pub(crate) fn create(path: &Path, mode: u32) -> Result<Self, CliError> {
+    pub(crate) fn create(path: &Path, visibility: Visibility) -> Result<Self, CliError> {
         let Some(name) = path.file_name() else {
             return Err(CliError::Usage(format!("{} is not a file name", path.display())));
         };
-        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        if is_special(path) {
             let file = OpenOptions::new().write(true).open(path);
             let file = Some(io::BufWriter::new(file.map_err(|source| write_failed(path, source))?));
             return Ok(Self { path: path.to_owned(), temporary: None, is_unnamed: false, file });
@@ -37,9 +36,9 @@ impl AtomicFile {
         hidden.push(name);
         hidden.push(format!(".{}.tmp", uuid::Uuid::new_v4().simple()));
         let temporary = path.with_file_name(hidden);
-        let unnamed = create_unnamed(parent_dir(path), mode);
+        let unnamed = create_unnamed(parent_dir(path), visibility);
         let is_unnamed = unnamed.is_some();
-        let create = || OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary);
+        let create = || create_new(&temporary, visibility);
         let file = unnamed.map_or_else(create, Ok).map_err(|source| write_failed(path, source))?;
         let file = Some(io::BufWriter::new(file));
         Ok(Self { path: path.to_owned(), temporary: Some(temporary), is_unnamed, file })
@@ -61,10 +60,10 @@ impl AtomicFile {
                 file.sync_all()?;
                 // A link cannot replace a file.
                 if self.is_unnamed {
-                    linkat(CWD, descriptor_path(&file), CWD, temporary, AtFlags::SYMLINK_FOLLOW)?;
+                    link_unnamed(&file, temporary)?;
                 }
                 fs::rename(temporary, &self.path)?;
-                File::open(parent_dir(&self.path))?.sync_all()
+                sync_name(&self.path)
             }
             None => Ok(()),
         });
@@ -90,21 +89,6 @@ impl Drop for AtomicFile {
     }
 }
 
-/// `None` if the file system has no unnamed files, or if the file could not get a name later.
-fn create_unnamed(dir: &Path, mode: u32) -> Option<File> {
-    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(dir, flags, Mode::from_raw_mode(mode)).ok()?);
-    descriptor_path(&file).exists().then_some(file)
-}
-
-fn descriptor_path(file: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
-}
-
-pub(super) fn parent_dir(path: &Path) -> &Path {
-    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 fn write_failed(path: &Path, source: io::Error) -> CliError {
     CliError::File { verb: "write", path: path.to_owned(), source }
 }
@@ -115,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    const SECRET: u32 = 0o600;
+    const SECRET: Visibility = Visibility::Private;
 
     fn write_whole(path: &Path, bytes: &[u8]) {
         let mut file = AtomicFile::create(path, SECRET).unwrap();

@@ -7,7 +7,6 @@ pub(crate) mod printed;
 pub(crate) mod skipped;
 
 use std::{
-    fs::{self, File},
     io::{self, Read, Write},
     path::Path,
 };
@@ -16,17 +15,17 @@ pub(crate) use conclave_agent::aws::credentials_file;
 use conclave_client::settings::SettingsFileError;
 use conclave_input::{Input, InputError, Limit, PEM_FILE, read_bytes, syntax_error};
 use conclave_pki::FileError;
+use conclave_platform::files::{create_private_dirs, sync_name};
+use conclave_platform::{Shell, Visibility};
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 pub(crate) use self::atomic::AtomicFile;
-use self::atomic::parent_dir;
 use crate::error::CliError;
 
-/// Mode of files that hold a secret.
-pub(crate) const SECRET: u32 = 0o600;
-/// Mode of other files, before the umask is applied.
-pub(crate) const PUBLIC: u32 = 0o644;
+/// For files that hold a secret.
+pub(crate) const SECRET: Visibility = Visibility::Private;
+pub(crate) const PUBLIC: Visibility = Visibility::Public;
 
 impl From<InputError> for CliError {
     fn from(error: InputError) -> Self {
@@ -86,10 +85,14 @@ pub(crate) fn read_start(
 }
 
 /// Writes raw bytes atomically to a file, or to standard output.
-pub(crate) fn write_output(path: Option<&Path>, bytes: &[u8], mode: u32) -> Result<(), CliError> {
+pub(crate) fn write_output(
+    path: Option<&Path>,
+    bytes: &[u8],
+    visibility: Visibility,
+) -> Result<(), CliError> {
     match path {
         Some(path) => {
-            let mut file = AtomicFile::create(path, mode)?;
+            let mut file = AtomicFile::create(path, visibility)?;
             file.write(bytes)?;
             file.commit()
         }
@@ -100,18 +103,16 @@ pub(crate) fn write_output(path: Option<&Path>, bytes: &[u8], mode: u32) -> Resu
     }
 }
 
-/// A line of a shell script that sets a variable.
+/// A line of a POSIX shell script that sets a variable.
 pub(crate) fn export_line(name: &str, value: &str) -> String {
-    format!("export {name}='{}'\n", value.replace('\'', r"'\''"))
+    Shell::Posix.export_line(name, value)
 }
 
-/// Creates a directory with mode 700, unless the directory exists.
+/// Creates a private directory, unless it exists.
 pub(crate) fn create_private_dir(path: &Path) -> Result<(), CliError> {
-    use std::os::unix::fs::DirBuilderExt;
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
-        .and_then(|()| File::open(parent_dir(path))?.sync_all())
-        .map_err(|source| CliError::File { verb: "create", path: path.to_owned(), source })
+    create_private_dirs(path).and_then(|()| sync_name(path)).map_err(|source| CliError::File {
+        verb: "create",
+        path: path.to_owned(),
+        source,
+    })
 }

@@ -7,17 +7,18 @@
 //! Everything that is likely to fail happens before the domain issues the certificate: the staged
 //! files exist and have their space, and the old files are known to allow a rename.
 //!
-//! The lock is on the key file itself, which strangers cannot open. The key is renamed last, so a
-//! renewer that locks the new key file finds a finished renewal.
+//! On Unix, the lock is on the key file itself, which other users cannot open. The key is renamed
+//! last, so a renewer that locks the new key file finds a finished renewal.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Seek, SeekFrom, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use conclave_pki::{MaterialError, PrivateKeyPem, TlsFiles, read_private};
-use rustix::fs::{IFlags, XattrFlags, fremovexattr, fsetxattr, getxattr, ioctl_getflags};
-use rustix::io::Errno;
+use conclave_platform::files::{create_new, resolve_path, sync_name};
+use conclave_platform::locks::{is_lock_current, open_lock_file, try_lock_file};
+use conclave_platform::parent_dir;
+use conclave_platform::permissions::{copy_access, is_immutable};
 
 use super::load::{
     UsablePair, load_pair, load_usable, load_with_staged_key, previous_path, staged_path,
@@ -25,9 +26,6 @@ use super::load::{
 use crate::error::CliError;
 use crate::files::{SECRET, read_pem_text};
 
-const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
-/// The limit of Linux for an extended attribute.
-const ACL_BYTES_MAX: usize = 64 << 10;
 /// The space that is reserved for the new chain. Enough for five certificates with RSA keys.
 const CHAIN_BYTES: usize = 12 << 10;
 
@@ -43,20 +41,19 @@ impl LockedFiles {
     /// Locks the files, and finishes or discards an interrupted renewal. `None` if the caller
     /// should try again, because another renewer has the lock or the key file has changed.
     pub(super) fn try_lock(files: &TlsFiles) -> Result<Option<Self>, CliError> {
-        let resolve = |path: &Path| path.canonicalize().map_err(failed("read", path));
+        let resolve = |path: &Path| resolve_path(path).map_err(failed("read", path));
         let paths = TlsFiles {
             ca: files.ca.clone(),
             cert: resolve(&files.cert)?,
             key: resolve(&files.key)?,
         };
-        let lock = File::open(&paths.key).map_err(failed("read", &paths.key))?;
-        match lock.try_lock() {
+        let lock = open_lock_file(&paths.key).map_err(failed("read", &paths.key))?;
+        match try_lock_file(&lock) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) => return Err(failed("lock", &paths.key)(error)),
         }
-        let inode = |found: io::Result<fs::Metadata>| found.ok().map(|it| (it.dev(), it.ino()));
-        if inode(lock.metadata()) != inode(fs::metadata(&paths.key)) {
+        if !is_lock_current(&lock, &paths.key) {
             return Ok(None);
         }
         if matches!(load_pair(&paths), Err(MaterialError::KeyMismatch))
@@ -73,7 +70,7 @@ impl LockedFiles {
     /// it also proves that the files can be replaced.
     pub(super) fn stage(self, key: &PrivateKeyPem) -> Result<StagedFiles, CliError> {
         let TlsFiles { ca, cert, key: key_path } = self.paths.clone();
-        if ca.canonicalize().is_ok_and(|ca| ca == cert || ca == key_path) {
+        if resolve_path(&ca).is_ok_and(|ca| ca == cert || ca == key_path) {
             return Err(CliError::Usage(format!(
                 "a renewal would overwrite the CA file {}; keep the CA in a file of its own",
                 ca.display()
@@ -156,10 +153,9 @@ fn require_replaceable(path: &Path) -> Result<(), CliError> {
     // A hard link cannot leave its mount. Other errors say nothing about a rename.
     let linked = fs::hard_link(path, staged_path(path));
     discard(path);
-    let flags = File::open(path).ok().and_then(|file| ioctl_getflags(file).ok());
     let obstacle = if linked.is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices) {
         "the file is a mount point, so mount its directory instead, or renew outside the container"
-    } else if flags.is_some_and(|flags| flags.intersects(IFlags::IMMUTABLE | IFlags::APPEND)) {
+    } else if is_immutable(path) {
         "the file is immutable or append-only"
     } else {
         return Ok(());
@@ -197,29 +193,10 @@ fn write_chain(file: &mut File, chain_pem: &str) -> io::Result<()> {
 
 /// Creates the empty staged file for `target`, with the owner, the mode and the ACL of `path`.
 fn create_like(target: &Path, path: &Path) -> Result<File, CliError> {
-    let model = fs::metadata(path).map_err(failed("read", path))?;
     let staged = staged_path(target);
-    let file = OpenOptions::new().write(true).create_new(true).mode(SECRET).open(&staged);
-    let file = file.map_err(failed("create", &staged))?;
-    let copy_access = || {
-        fchown(&file, Some(model.uid()), Some(model.gid()))?;
-        copy_acl(path, &file)?;
-        file.set_permissions(model.permissions())
-    };
-    copy_access().map_err(failed("keep the owner and the mode of", path))?;
+    let file = create_new(&staged, SECRET).map_err(failed("create", &staged))?;
+    copy_access(path, &file).map_err(failed("keep the owner and the mode of", path))?;
     Ok(file)
-}
-
-/// With an ACL, the group bits of the mode are a mask, and would give the owning group new rights.
-fn copy_acl(path: &Path, file: &File) -> Result<(), Errno> {
-    let mut acl = vec![0_u8; ACL_BYTES_MAX];
-    let copied = match getxattr(path, ACL_ATTRIBUTE, &mut acl[..]) {
-        Ok(len) => return fsetxattr(file, ACL_ATTRIBUTE, &acl[..len], XattrFlags::empty()),
-        // The new file may have inherited an ACL from its directory.
-        Err(Errno::NODATA) => fremovexattr(file, ACL_ATTRIBUTE),
-        Err(error) => Err(error),
-    };
-    if let Err(Errno::NODATA | Errno::NOTSUP) = copied { Ok(()) } else { copied }
 }
 
 fn append(file: &mut File, bytes: &[u8]) -> io::Result<()> {
@@ -244,8 +221,7 @@ fn discard(path: &Path) {
 }
 
 fn sync_parent(path: &Path) -> Result<(), CliError> {
-    let dir = path.parent().unwrap_or(path);
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed("sync", dir))
+    sync_name(path).map_err(failed("sync", parent_dir(path)))
 }
 
 fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> CliError + use<> {

@@ -21,8 +21,8 @@ use conclave_pki::{
     ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     api_server_config, peer_server_config, sigv4_server_config,
 };
+use conclave_platform::signals::Hangups;
 use parking_lot::Mutex;
-use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{error, info, warn};
@@ -189,7 +189,7 @@ impl Certificates {
     }
 
     /// Reloads changed files and warns of expiry, until the task is dropped.
-    pub async fn run_reloader(&self, hangup: &mut Signal) {
+    pub async fn run_reloader(&self, hangup: &mut Hangups) {
         let mut schedule = ReloadSchedule::new(self.first_digest);
         let mut warnings = ExpiryWarnings::default();
         warn_of_unused_renewal(self.first_problem.as_deref());
@@ -198,7 +198,7 @@ impl Certificates {
             let forced = tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => false,
                 () = self.until_premature(), if !self.is_premature() => false,
-                _ = hangup.recv() => true,
+                () = hangup.next() => true,
             };
             let source = self.source.clone();
             let Ok(digest) = self.neighbour().call(move || source.digest()).await else {

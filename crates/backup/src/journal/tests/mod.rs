@@ -21,8 +21,9 @@ use tempfile::TempDir;
 use super::*;
 use crate::create::CreatedBackup;
 use crate::journal_retention::JournalRetention;
+use crate::location::Location;
 use crate::manifest::{FORMAT, Manifest, SignedManifest, encode_manifest};
-use crate::repository::{Location, Repository};
+use crate::repository::Repository;
 
 const ORIGINAL: LastRecovery = LastRecovery { time_ms: 0, log_index: 0 };
 const RECOVERED: LastRecovery = LastRecovery { time_ms: 4, log_index: 2 * INDEX_GAP };

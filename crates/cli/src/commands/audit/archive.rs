@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use conclave_audit::export::Line;
 use conclave_client::Client;
+use conclave_platform::files::sync_content;
 use conclave_proto::v1::{ArchiveAuditRequest, AuditHeadRequest};
 use serde_json::json;
 
-use super::history::{HistoryReader, open};
+use super::history::HistoryReader;
 use crate::{app::App, error::CliError, output::printable};
 
 #[derive(Debug, Args)]
@@ -42,7 +43,7 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
     let mut names = Vec::new();
     for path in &args.input {
         let failed = |source| CliError::File { verb: "sync", path: path.clone(), source };
-        open(path)?.sync_all().map_err(failed)?;
+        sync_content(path).map_err(failed)?;
         names.push(std::path::absolute(path).map_err(failed)?.display().to_string());
     }
     let mut request = ArchiveAuditRequest {

@@ -4,9 +4,8 @@
 //! verified before it is written. After a broken connection, the command continues at another node.
 
 use std::{
-    fs::{File, OpenOptions},
-    io::{BufWriter, Write},
-    os::unix::fs::OpenOptionsExt,
+    fs::File,
+    io::{BufWriter, Seek, SeekFrom, Write},
     path::Path,
     time::Duration,
 };
@@ -19,10 +18,11 @@ use conclave_client::{Client, ClientError};
 use conclave_input::Input;
 use conclave_inspect::audit::ExportStream;
 use conclave_pki::TlsMaterial;
+use conclave_platform::{files::open_private_log, locks::try_lock_file};
 use tokio::sync::Notify;
 
 use super::history::{EXPORT_LINE, HistoryReader};
-use crate::{app::App, error::CliError, files::SECRET, output::stdout_for_json, service};
+use crate::{app::App, error::CliError, output::stdout_for_json, service};
 
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 /// Most exports fit into the buffer, so a stopped command rarely leaves an incomplete export.
@@ -125,9 +125,8 @@ impl Follower<'_> {
 /// an incomplete last line.
 fn resume_file(path: &Path, history: &mut HistoryReader) -> Result<File, CliError> {
     let failed = |source| CliError::File { verb: "write", path: path.to_owned(), source };
-    let file = OpenOptions::new().read(true).append(true).create(true).mode(SECRET).open(path);
-    let file = file.map_err(failed)?;
-    if file.try_lock().is_err() {
+    let mut file = open_private_log(path).map_err(failed)?;
+    if try_lock_file(&file).is_err() {
         return Err(CliError::NotDone(format!("another command writes to {}", path.display())));
     }
     let (mut complete, mut is_torn) = (0, false);
@@ -164,5 +163,6 @@ fn resume_file(path: &Path, history: &mut HistoryReader) -> Result<File, CliErro
         )));
     }
     file.set_len(complete).map_err(failed)?;
+    file.seek(SeekFrom::End(0)).map_err(failed)?;
     Ok(file)
 }

@@ -16,13 +16,16 @@ use conclave_input::{Limit, read_text};
 use conclave_kms::certificates::comes_from_token;
 use conclave_pki::issuing::RenewalRequest;
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect};
+use conclave_platform::Shell;
+use conclave_platform::files::resolve_path;
+use conclave_platform::locks::{open_lock_file, try_lock_file};
 use conclave_proto::v1::EnrolClientRequest;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::app::App;
 use crate::error::CliError;
-use crate::files::{self, PUBLIC, SECRET, export_line};
+use crate::files::{self, PUBLIC, SECRET};
 use crate::time::{now_secs, utc_secs};
 use crate::tls_files::{check_issued, load_tls};
 
@@ -132,8 +135,9 @@ fn damaged(pending: &Path) -> CliError {
 
 fn lock_dir(dir: &Path, token: &Identity) -> Result<(Paths, File), CliError> {
     let failed = |source| CliError::File { verb: "open", path: dir.to_owned(), source };
-    let (dir, lock) = (dir.canonicalize().map_err(failed)?, File::open(dir).map_err(failed)?);
-    if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+    let lock = open_lock_file(dir).map_err(failed)?;
+    let dir = resolve_path(dir).map_err(failed)?;
+    if let Err(fs::TryLockError::WouldBlock) = try_lock_file(&lock) {
         return Err(CliError::NotDone(format!("another command enrols into {}", dir.display())));
     }
     if dir.to_str().is_none() {
@@ -193,11 +197,11 @@ async fn enrol(
 fn env_script(token: &EnrolmentToken<'_>, tls: &TlsFiles) -> String {
     let endpoints: Vec<_> = token.endpoints.iter().map(Endpoint::to_string).collect();
     [
-        export_line("CONCLAVE_ENDPOINTS", &endpoints.join(",")),
-        export_line("CONCLAVE_DOMAIN_ID", &token.domain.to_string()),
-        export_line("CONCLAVE_CA_CERT", &tls.ca.to_string_lossy()),
-        export_line("CONCLAVE_CLIENT_CERT", &tls.cert.to_string_lossy()),
-        export_line("CONCLAVE_CLIENT_KEY", &tls.key.to_string_lossy()),
+        Shell::NATIVE.export_line("CONCLAVE_ENDPOINTS", &endpoints.join(",")),
+        Shell::NATIVE.export_line("CONCLAVE_DOMAIN_ID", &token.domain.to_string()),
+        Shell::NATIVE.export_line("CONCLAVE_CA_CERT", &tls.ca.to_string_lossy()),
+        Shell::NATIVE.export_line("CONCLAVE_CLIENT_CERT", &tls.cert.to_string_lossy()),
+        Shell::NATIVE.export_line("CONCLAVE_CLIENT_KEY", &tls.key.to_string_lossy()),
     ]
     .concat()
 }
@@ -215,11 +219,15 @@ fn show(app: &App, token: &Identity, enrolled: &Identity, paths: &Paths) -> Resu
     });
     app.show(&json, |out| {
         let fate = match token.lineage().may_precede(enrolled.lineage()) {
- true => "The token is used up.".to_owned(),
- false => format!("Delete the token here.\nTo stop this machine alone: conclave certificate revoke {} --principal {name}", enrolled.serial()),
-};
-writeln!(out, "{name} is enrolled, with a certificate until {end}. {fate}")?;
-        writeln!(out, "Next: . {}", paths.env.display())?;
+            true => "The token is used up.".to_owned(),
+            false => format!(
+                "Delete the token here.\n\
+                 To stop this machine alone: conclave certificate revoke {} --principal {name}",
+                enrolled.serial()
+            ),
+        };
+        writeln!(out, "{name} is enrolled, with a certificate until {end}. {fate}")?;
+        writeln!(out, "Next: {}", Shell::NATIVE.load_command(&paths.env))?;
         writeln!(out, "Then keep `conclave agent` or `conclave certificate renew --watch` running.")
     })
 }

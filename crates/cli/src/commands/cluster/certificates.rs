@@ -12,7 +12,7 @@ use conclave_pki::{
 };
 use conclave_setup::Node;
 
-use super::workspace::{Workspace, refuse};
+use crate::commands::cluster_workspace::{Workspace, refuse};
 use crate::{error::CliError, files};
 
 /// As for `conclave pki init`.

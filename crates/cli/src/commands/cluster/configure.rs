@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::certificates::{CertificateFolder, NewFile};
 use super::machine::failed;
-use super::workspace::{DESCRIPTION_FILE, Workspace};
+use crate::commands::cluster_workspace::{DESCRIPTION_FILE, Workspace};
 use crate::{app::App, error::CliError, files, output::printable};
 
 #[derive(Debug, Args)]

@@ -19,7 +19,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::machine::{Machine, MachineArgs, failed};
-use super::workspace::refuse;
+use crate::commands::cluster_workspace::refuse;
 use crate::{app::App, error::CliError, files, output::printable};
 
 const CONFIG_FILE: &str = "conclave.toml";

@@ -12,7 +12,6 @@ mod configure;
 mod install;
 mod machine;
 mod request;
-pub(crate) mod workspace;
 
 use clap::Subcommand;
 

@@ -5,7 +5,7 @@ use conclave_pki::{NodeName, create_request, create_request_for, write_private};
 use serde_json::json;
 
 use super::machine::{Machine, MachineArgs};
-use super::workspace::refuse;
+use crate::commands::cluster_workspace::refuse;
 use crate::{app::App, error::CliError, files};
 
 #[derive(Debug, Args)]

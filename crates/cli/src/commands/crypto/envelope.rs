@@ -9,6 +9,7 @@ use conclave_crypto::{Key, Secret, SystemEntropy};
 use conclave_envelope::{
     Context, DATA_KEY_MARKER, Decryptor, EncryptedDataKey, EnvelopeError, RESERVED_PREFIX,
 };
+use conclave_platform::Visibility;
 use conclave_proto::v1::{DecryptRequest, DecryptResponse, GenerateDataKeyRequest};
 use serde_json::json;
 
@@ -139,13 +140,13 @@ fn take_data_key(plaintext: &mut Vec<u8>) -> Result<Key, CliError> {
 struct Output(Option<AtomicFile>);
 
 impl Output {
-    fn open(app: &App, path: Option<&Path>, mode: u32) -> Result<Self, CliError> {
+    fn open(app: &App, path: Option<&Path>, visibility: Visibility) -> Result<Self, CliError> {
         if path.is_none() && app.output() == Format::Json {
             return Err(CliError::Usage(
                 "streamed data does not fit into JSON; give --out FILE".to_owned(),
             ));
         }
-        path.map(|path| AtomicFile::create(path, mode)).transpose().map(Self)
+        path.map(|path| AtomicFile::create(path, visibility)).transpose().map(Self)
     }
 
     fn write(

@@ -40,6 +40,7 @@ pub(crate) enum DrillCommand {
     /// KEY is a symmetric key that is older than the backup; by default, the first key of the canary.
     /// With a key journal, the drill also decrypts under the newest saved key.
     /// The node holds all keys of the domain in memory, so use a machine as trusted as a node.
+    #[cfg(target_os = "linux")]
     Restore(RestoreArgs),
     /// End the running drill and its fault.
     Abort,

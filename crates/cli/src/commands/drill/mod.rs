@@ -7,11 +7,14 @@
 mod args;
 mod canary;
 mod failover;
+#[cfg(target_os = "linux")]
 mod journal;
 mod probe;
 mod publish;
+#[cfg(target_os = "linux")]
 mod restore;
 mod routes;
+#[cfg(target_os = "linux")]
 mod sandbox;
 
 use conclave_analysis::drill::{Summary, format_ms};
@@ -34,6 +37,7 @@ pub(crate) async fn run(app: &App, command: DrillCommand) -> Result<(), CliError
         DrillCommand::Region { region, args } => {
             failover::run(app, "region", region.as_ref(), &args).await
         }
+        #[cfg(target_os = "linux")]
         DrillCommand::Restore(args) => restore::run(app, &args).await,
         DrillCommand::Abort => abort(app).await,
         DrillCommand::List => list(app).await,

@@ -208,7 +208,7 @@ async fn store(
 ) -> Result<RecoveredDataDir, CliError> {
     if let Some(path) = &args.old_audit_out {
         let _spinner = app.spinner("exporting the old audit log");
-        let mut file = AtomicFile::create(path, 0o600)?;
+        let mut file = AtomicFile::create(path, crate::files::SECRET)?;
         old.export_audit(file.writer(), path).map_err(refused)?;
         file.commit()?;
         written.push(path.clone());

@@ -108,7 +108,11 @@ pub(crate) fn write_shares(
 /// error messages.
 pub(crate) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Result<(), CliError> {
     let path = new_shares.dir().join(DOMAIN_ID_FILE);
-    crate::files::write_output(Some(&path), format!("{domain_id}\n").as_bytes(), 0o644)
+    crate::files::write_output(
+        Some(&path),
+        format!("{domain_id}\n").as_bytes(),
+        crate::files::PUBLIC,
+    )
 }
 
 pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, CliError> {

@@ -1,6 +1,8 @@
 //! `conclave standby`: the manual failover between two sites.
 
+#[cfg(target_os = "linux")]
 mod lost_changes;
+#[cfg(target_os = "linux")]
 mod promote;
 mod resume;
 
@@ -15,8 +17,10 @@ pub(crate) enum StandbyCommand {
     ///
     /// Run the command on the standby, as the node's user. The command asks all members, and says
     /// whether writes may be lost. The old files are kept, and an interrupted run can be repeated.
+    #[cfg(target_os = "linux")]
     Promote(promote::PromoteArgs),
     /// List the changes that a promotion has undone, from a disk of the lost region.
+    #[cfg(target_os = "linux")]
     LostChanges(lost_changes::LostChangesArgs),
     /// Let fenced nodes serve again while a voter is missing.
     ///
@@ -27,7 +31,9 @@ pub(crate) enum StandbyCommand {
 
 pub(crate) async fn run(app: &App, command: StandbyCommand) -> Result<(), CliError> {
     match command {
+        #[cfg(target_os = "linux")]
         StandbyCommand::Promote(args) => promote::run(app, &args).await,
+        #[cfg(target_os = "linux")]
         StandbyCommand::LostChanges(args) => lost_changes::run(app, &args).await,
         StandbyCommand::Resume(args) => resume::run(app, &args).await,
     }

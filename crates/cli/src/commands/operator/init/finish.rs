@@ -15,7 +15,7 @@ use conclave_seal::operator_share::OperatorShare;
 use conclave_setup::{BackupLayout, backup_layout};
 
 use super::unfinished::ISSUING_CA_FILE;
-use crate::commands::cluster::workspace::{LoadedIssuer, Workspace};
+use crate::commands::cluster_workspace::{LoadedIssuer, Workspace};
 use crate::commands::operator::approvals::{Hours, sign};
 use crate::commands::pki::ca_terms::{describe_enrolment, describe_lifetimes, to_request};
 use crate::commands::pki::sign_issuing_ca;

@@ -33,7 +33,7 @@ use super::shares::{
 };
 use crate::{
     app::App,
-    commands::cluster::workspace::Workspace,
+    commands::cluster_workspace::Workspace,
     commands::placement::{InitialPlacement, goal_line, placement_json},
     error::CliError,
     files,

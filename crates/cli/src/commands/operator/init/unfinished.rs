@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use conclave_input::{Limit, read_text};
 use conclave_pki::domain::DomainId;
 
-use crate::commands::cluster::workspace::Workspace;
+use crate::commands::cluster_workspace::Workspace;
 use crate::commands::operator::shares::DOMAIN_ID_FILE;
 use crate::{error::CliError, files};
 

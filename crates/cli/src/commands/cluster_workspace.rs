@@ -14,7 +14,7 @@ use conclave_setup::{
 
 use crate::{error::CliError, files, output::printable, values::ShareScheme};
 
-pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
+pub(crate) const DESCRIPTION_FILE: &str = "cluster.toml";
 /// The file in the folder `setup` with the values that `operator init` has used.
 const INITIAL_FILE: &str = "initial.json";
 
@@ -132,6 +132,6 @@ impl Workspace {
 }
 
 /// The error for a mistake in the file at `path`.
-pub(super) fn refuse(path: &Path, problem: impl std::fmt::Display) -> CliError {
+pub(crate) fn refuse(path: &Path, problem: impl std::fmt::Display) -> CliError {
     CliError::Usage(printable(&format!("{}: {problem}", path.display())))
 }

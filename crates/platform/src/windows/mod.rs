@@ -1,0 +1,10 @@
+//! Windows.
+
+mod descriptor;
+pub mod files;
+pub mod locks;
+pub mod permissions;
+pub mod process;
+#[cfg(feature = "tokio")]
+pub mod signals;
+mod win32;
