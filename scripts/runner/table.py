@@ -41,6 +41,7 @@ SOURCES = every(
     "cargo fmt --all --check",
     "scripts/check-structure",
     "scripts/checks/blocking-calls",
+    "scripts/checks/portability",
     "scripts/docs/check-links",
     "scripts/docs/check-rendering",
     "scripts/docs/figures check",
