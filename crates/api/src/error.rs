@@ -33,6 +33,8 @@ pub struct RequestError {
     pub name: Option<&'static str>,
     /// What tells this error from others with the same name.
     pub cause: Option<RefusalCause>,
+    /// The approval request for which a denied call waits.
+    pub approval_id: Option<[u8; 16]>,
     /// The text for people, without secrets.
     pub message: String,
     /// The position of the audit entry of a refusal, in the form of [`revision_text`].
@@ -48,6 +50,7 @@ impl RequestError {
             kind,
             name: None,
             cause: None,
+            approval_id: None,
             message: message.into(),
             revision: None,
             retry_after_ms: None,
@@ -90,7 +93,11 @@ impl From<Refusal> for RequestError {
             GrpcCode::Unavailable => ErrorKind::Unavailable,
             GrpcCode::Internal => ErrorKind::Internal,
         };
-        Self { cause: refusal.cause(), ..Self::named(kind, refusal.name(), refusal.to_string()) }
+        Self {
+            cause: refusal.cause(),
+            approval_id: refusal.approval_id(),
+            ..Self::named(kind, refusal.name(), refusal.to_string())
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::{error::Error, time::Duration};
 
-use conclave_proto::{CAUSE_HEADER, Exception, RefusalCause};
+use conclave_proto::{APPROVAL_HEADER, CAUSE_HEADER, Exception, RefusalCause};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::{
@@ -139,7 +139,8 @@ fn service_error(
     endpoint: &Endpoint,
     request_id: &RequestId,
 ) -> ServiceError {
-    let endpoint = endpoint.with_cause(cause_of(status, &name));
+    let mut endpoint = endpoint.with_cause(cause_of(status, &name));
+    endpoint.approval_id = header_value(status.metadata(), APPROVAL_HEADER).map(Box::from);
     ServiceError {
         name,
         code: status.code(),
@@ -168,4 +169,27 @@ fn find_connect_error(status: &Status) -> Option<&ConnectError> {
         next = error.source();
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ClientError;
+
+    #[test]
+    fn a_denial_has_the_approval_id_of_its_header_unless_it_is_unverified() {
+        let read = |status: &Status| {
+            let name = Exception::AccessDenied.name().to_owned();
+            let endpoint = "127.0.0.1:7400".parse().unwrap();
+            let refusal = service_error(status, name, &endpoint, &RequestId::random());
+            ClientError::Refused(Box::new(refusal))
+        };
+        let mut status = Status::permission_denied("wait");
+        assert_eq!(read(&status).approval_id(), None);
+
+        let id = "000102030405060708090a0b0c0d0e0f";
+        status.metadata_mut().insert("conclave-approval-id", id.parse().unwrap());
+        assert_eq!(read(&status).approval_id(), Some(id));
+        assert_eq!(read(&status).keep_verified(|_, _| None, "").approval_id(), None);
+    }
 }

@@ -15,6 +15,8 @@ pub struct Endpoint {
     /// In an error, the cause that the node has named. It is no part of the address, and stands
     /// here because all fields of the errors are public: one more would break programs.
     pub(crate) cause: Option<RefusalCause>,
+    /// In a denial, the approval request that the node has named. It stands here like `cause`.
+    pub(crate) approval_id: Option<Box<str>>,
 }
 
 impl PartialEq for Endpoint {
@@ -44,7 +46,7 @@ impl Endpoint {
 
     /// A copy for an error with `cause`.
     pub(crate) fn with_cause(&self, cause: Option<RefusalCause>) -> Self {
-        Self { cause, ..self.clone() }
+        Self { cause, approval_id: None, ..self.clone() }
     }
 
     pub(crate) fn uri(&self, scheme: &str) -> Result<Uri, http::Error> {
@@ -85,7 +87,7 @@ impl FromStr for Endpoint {
         if !is_host {
             return Err(invalid_host());
         }
-        Ok(Self { authority, port, cause: None })
+        Ok(Self { authority, port, cause: None, approval_id: None })
     }
 }
 

@@ -105,6 +105,15 @@ impl ClientError {
         }
     }
 
+    /// The id of the approval request for which a denied call waits. Nodes before version 0.5, and
+    /// the items of a batch, name it only in the message.
+    pub fn approval_id(&self) -> Option<&str> {
+        match self {
+            Self::Refused(refusal) => refusal.endpoint.approval_id.as_deref(),
+            _ => None,
+        }
+    }
+
     /// Whether the node lacks the method, because it is of an older version.
     pub fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.code == Code::Unimplemented)
@@ -142,6 +151,7 @@ impl ClientError {
                 None => {
                     refusal.name = UNVERIFIED.into();
                     refusal.set_cause(None);
+                    refusal.endpoint.approval_id = None;
                     refusal.message = otherwise.into();
                 }
             },

@@ -30,8 +30,9 @@ impl CallError {
         Self { status, name: name.to_owned(), message, request_id: None, approval_id: None }
     }
 
-    pub(crate) fn is_denial(&self) -> bool {
-        self.name == Exception::AccessDenied.name()
+    /// Whether this is a denial that names no approval request, except perhaps in its message.
+    pub(crate) fn is_denial_without_approval_id(&self) -> bool {
+        self.name == Exception::AccessDenied.name() && self.approval_id.is_none()
     }
 
     pub(crate) fn with_approval_id(self, approval_id: Option<String>) -> Self {
@@ -78,7 +79,8 @@ impl From<ClientError> for CallError {
             other => (bad_gateway(), other.to_string()),
         };
         let request_id = error.request_id().map(ToString::to_string);
-        Self { request_id, ..Self::new(status, error.name(), message) }
+        let approval_id = error.approval_id().map(str::to_owned);
+        Self { request_id, approval_id, ..Self::new(status, error.name(), message) }
     }
 }
 

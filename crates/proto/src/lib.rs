@@ -82,7 +82,7 @@ pub use conclave::v1;
 pub use exception::Exception;
 pub use feature::{Feature, TooEarly};
 pub use node_status::{MemberRole, NodeState};
-pub use refusal_cause::{CAUSE_HEADER, RefusalCause};
+pub use refusal_cause::{APPROVAL_HEADER, CAUSE_HEADER, RefusalCause};
 pub use states::{CaState, CertificateState, DrillVerdict, LinkCondition};
 
 include!(concat!(env!("OUT_DIR"), "/operations.rs"));

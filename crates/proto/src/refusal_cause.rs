@@ -4,6 +4,8 @@ use crate::text_enum::text_enum;
 
 /// The header of a refusal with its [`RefusalCause`]. Most refusals have none.
 pub const CAUSE_HEADER: &str = "conclave-cause";
+/// The header of a denial with the id of the approval request for which the call waits.
+pub const APPROVAL_HEADER: &str = "conclave-approval-id";
 
 text_enum! {
     /// Why a node has refused a request, for the cases in which a client takes another step.

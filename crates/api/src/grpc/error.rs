@@ -1,7 +1,7 @@
 //! Maps a [`RequestError`] to and from a gRPC status.
 
-use conclave_proto::CAUSE_HEADER;
 use conclave_proto::v1::BatchError;
+use conclave_proto::{APPROVAL_HEADER, CAUSE_HEADER};
 use conclave_transport::CallError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -25,6 +25,10 @@ impl From<RequestError> for Status {
         }
         if let Some(cause) = error.cause {
             metadata.insert(CAUSE_HEADER, MetadataValue::from_static(cause.as_str()));
+        }
+        if let Some(id) = error.approval_id {
+            let digits = MetadataValue::try_from(format!("{:032x}", u128::from_be_bytes(id)));
+            metadata.insert(APPROVAL_HEADER, digits.expect("hex digits are valid in a header"));
         }
         if let Some(revision) = error.revision {
             put_revision_text(metadata, revision);
@@ -99,5 +103,19 @@ mod tests {
         let refusal = conclave_kms::Refusal::UnknownAlias { arn: "alias/a".to_owned() };
         let status = Status::from(RequestError::from(refusal));
         assert_eq!(status.metadata().get("conclave-cause").unwrap(), "unknown-alias");
+    }
+
+    #[test]
+    fn the_id_of_an_approval_request_is_a_header() {
+        let refusal = conclave_kms::Refusal::Denied {
+            principal: "ada".to_owned(),
+            action: "kms:Decrypt".to_owned(),
+            resource: "*".to_owned(),
+            hint: String::new(),
+            approval_id: Some(std::array::from_fn(|position| position as u8)),
+        };
+        let status = Status::from(RequestError::from(refusal));
+        let header = status.metadata().get("conclave-approval-id").unwrap();
+        assert_eq!(header, "000102030405060708090a0b0c0d0e0f");
     }
 }

@@ -106,7 +106,7 @@ impl Row {
             return Err(CallError::new(StatusCode::BAD_REQUEST, "NotConfirmed", message));
         }
         match (action.perform)(call.clone()).await {
-            Err(error) => {
+            Err(error) if error.is_denial_without_approval_id() => {
                 let approval_id = find_approval_id(&call, &error).await;
                 Err(error.with_approval_id(approval_id))
             }
@@ -137,12 +137,9 @@ fn parse<A: Action>(parameters: Value) -> Result<Parsed, CallError> {
     })
 }
 
-/// The approval request that a denial has opened. The denial has its id only inside the message,
-/// so the cluster must confirm that the digits are the id of a request.
+/// Searches the message of a denial for the id of an approval request, because nodes before
+/// version 0.5 send no header with it. The cluster must confirm that the digits are such an id.
 async fn find_approval_id(call: &Call, error: &CallError) -> Option<String> {
-    if !error.is_denial() {
-        return None;
-    }
     let message = error.to_string();
     let mut words = message.split(|it: char| !it.is_ascii_hexdigit());
     let id = words.rfind(|word| word.len() == APPROVAL_ID_DIGITS)?.to_owned();

@@ -212,11 +212,12 @@ impl IdempotencyRecord {
         // The digest is stored only with a truncated message.
         let is_same = |it: &&Refusal| it.message() == message;
         let cause = repeated.filter(is_same).and_then(Refusal::cause);
+        let approval_id = repeated.filter(is_same).and_then(Refusal::approval_id);
         match self.exception() {
             // The getter also returns `Unspecified` for a number unknown to this release. Only the
             // number 0 means success.
             Exception::Unspecified if self.exception == 0 => None,
-            exception => Some(Refusal::Replayed { exception, cause, message }),
+            exception => Some(Refusal::Replayed { exception, cause, approval_id, message }),
         }
     }
 

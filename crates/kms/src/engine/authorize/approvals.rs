@@ -68,6 +68,8 @@ pub(super) struct Approved {
     pub(super) lacks_people: bool,
     /// The advice for the denial's message, if further approvals would allow the request.
     pub(super) hint: Option<String>,
+    /// The approval request that is open for the denied request.
+    pub(super) approval_id: Option<[u8; 16]>,
 }
 
 /// Evaluates the checks with the approvals of the request. Uses the approvals up if they suffice,
@@ -85,6 +87,7 @@ pub(super) fn evaluate(
             evaluations,
             lacks_people: needs_second_person || approvals_min > 0,
             hint: None,
+            approval_id: None,
         });
     };
     let mut hashes = read_given_roles(txn, &mut documents)?;
@@ -127,7 +130,7 @@ pub(super) fn evaluate(
     let lacks_second_person =
         needs_second_person && (tally.lacks_first_person || !tally.has_second_person);
     let lacks_people = lacks_second_person || count < approvals_min;
-    let mut approved = Approved { evaluations, lacks_people, hint: None };
+    let mut approved = Approved { evaluations, lacks_people, hint: None, approval_id: None };
     if is_allowed && !lacks_second_person {
         match open {
             Some(open) if trust_plans::is_plan(txn) || !open.steps.is_empty() => {
@@ -195,6 +198,7 @@ pub(super) fn evaluate(
         }
         helpers.push(who);
     }
+    approved.approval_id = opened.is_ok().then_some(*id.id());
     let next_step = match opened {
         Ok(()) => format!(
             "{} can run `conclave approval approve {}`. Then send the same request again",

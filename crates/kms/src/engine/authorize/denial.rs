@@ -35,7 +35,7 @@ pub(super) fn unknown_principal(txn: &mut TxnBuilder<'_>, action: Action) -> Ref
         ),
     };
     let resource = txn.entry.resources.first().cloned().unwrap_or_else(|| "*".to_owned());
-    Refusal::Denied { principal, action: needed, resource, hint }
+    Refusal::Denied { principal, action: needed, resource, hint, approval_id: None }
 }
 
 /// Denies a caller of a further account a request that concerns the whole domain.
@@ -52,6 +52,7 @@ pub(crate) fn deny_outside_first_account(
         action: action.policy_name(),
         resource: "*".to_owned(),
         hint: format!("because {}", Scope::DOMAIN_ONLY),
+        approval_id: None,
     })
 }
 
@@ -60,6 +61,7 @@ pub(super) fn lacks_people(
     txn: &mut TxnBuilder<'_>,
     check: &Check,
     approval_hint: Option<String>,
+    approval_id: Option<[u8; 16]>,
 ) -> Refusal {
     let terms = if txn.is_delegated { "issuer:terms" } else { "issuing-ca:two-person" };
     txn.entry.decided_by = vec![terms.to_owned()];
@@ -68,6 +70,7 @@ pub(super) fn lacks_people(
         action: check.action.clone(),
         resource: check.resource.clone(),
         hint: approval_hint.unwrap_or_else(|| "because it needs a second person".to_owned()),
+        approval_id,
     }
 }
 
@@ -78,6 +81,7 @@ pub(super) fn denied(
     check: &Check,
     evaluation: &Evaluation,
     approval_hint: Option<String>,
+    approval_id: Option<[u8; 16]>,
 ) -> Refusal {
     let (principal, roles) = (subject.principal.name.clone(), &subject.principal.roles);
     let explain = |cause: &str| {
@@ -141,5 +145,5 @@ pub(super) fn denied(
         _ => explain("because no identity policy allows the action"),
     });
     let resource = check.named.as_ref().unwrap_or(&check.resource).clone();
-    Refusal::Denied { principal, action: check.action.clone(), resource, hint }
+    Refusal::Denied { principal, action: check.action.clone(), resource, hint, approval_id }
 }

@@ -72,14 +72,15 @@ pub(crate) fn authorize(
     }
     let checks = Check::resolve_all(txn, &subject, request.action(), targets.required)?;
     txn.entry.checks = checks.iter().map(Check::to_audit).collect();
-    let Approved { evaluations, lacks_people, mut hint } =
+    let Approved { evaluations, lacks_people, mut hint, approval_id } =
         evaluate_with_approvals(txn, &subject, request, &checks, targets.documents)?;
     let mut refusal = None;
     for (position, (check, mut evaluation)) in checks.iter().zip(evaluations).enumerate() {
         let mut explanation = String::new();
         if !evaluation.is_allowed() && refusal.is_none() {
             explanation = check.explain(txn, &subject, &mut evaluation)?;
-            refusal = Some(denial::denied(txn, &subject, check, &evaluation, hint.take()));
+            refusal =
+                Some(denial::denied(txn, &subject, check, &evaluation, hint.take(), approval_id));
         }
         let (allowed, values) = (evaluation.is_allowed(), evaluation.audit_values());
         let named = std::mem::take(&mut txn.entry.checks[position]);
@@ -91,7 +92,7 @@ pub(crate) fn authorize(
         }
     }
     if lacks_people && refusal.is_none() {
-        refusal = Some(denial::lacks_people(txn, &checks[0], hint));
+        refusal = Some(denial::lacks_people(txn, &checks[0], hint, approval_id));
     }
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
     let shared = checks.iter().filter(|check| check.other_account.is_some());
@@ -134,7 +135,7 @@ fn evaluate_with_approvals(
         false => earlier.is_none() && evaluations.iter().any(Evaluation::reads_approvals),
     };
     if !approvals_matter {
-        return Ok(Approved { evaluations, lacks_people: false, hint: None });
+        return Ok(Approved { evaluations, lacks_people: false, hint: None, approval_id: None });
     }
     approvals::evaluate(txn, subject, request, demand)
 }

@@ -113,6 +113,14 @@ impl Refusal {
         }
     }
 
+    /// The id of the approval request for which a denied call waits.
+    pub fn approval_id(&self) -> Option<[u8; 16]> {
+        match self {
+            Self::Denied { approval_id, .. } | Self::Replayed { approval_id, .. } => *approval_id,
+            _ => None,
+        }
+    }
+
     /// What tells this refusal from others with the same exception, if clients need to know.
     pub fn cause(&self) -> Option<RefusalCause> {
         Some(match self {

@@ -122,6 +122,8 @@ pub enum Refusal {
         resource: String,
         /// The cause and the next step.
         hint: String,
+        /// The open approval request whose approval would allow the call.
+        approval_id: Option<[u8; 16]>,
     },
     #[error(
         "Clients are held after a recovery, while operators repair the undone changes. Retry \
@@ -320,7 +322,12 @@ pub enum Refusal {
     /// The refusal of the first attempt, repeated for a retry. A long message is truncated
     /// only if the retry itself has another result.
     #[error("{message}")]
-    Replayed { exception: Exception, cause: Option<RefusalCause>, message: String },
+    Replayed {
+        exception: Exception,
+        cause: Option<RefusalCause>,
+        approval_id: Option<[u8; 16]>,
+        message: String,
+    },
 }
 
 impl From<IssuingError> for Refusal {

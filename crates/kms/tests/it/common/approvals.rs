@@ -34,11 +34,14 @@ impl Signer {
     }
 }
 
-/// The id of the approval request that a denial names.
+/// The id of the approval request that a denial names, both in its message and as data.
 #[track_caller]
 pub(crate) fn approval_id(denial: CallResult) -> String {
-    let message = denial.reply.unwrap_err().message();
-    message.split_once("approval approve ").expect(&message).1[..32].to_owned()
+    let refusal = denial.reply.unwrap_err();
+    let message = refusal.message();
+    let id = hex::encode(refusal.approval_id().expect(&message));
+    assert!(message.contains(&format!("approval approve {id}")), "{message}");
+    id
 }
 
 impl Service {
