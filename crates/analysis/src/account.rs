@@ -1,6 +1,7 @@
 //! The account on which an answer works, and the accounts that it leaves out.
 
 use conclave_proto::v1::{AccountInfo, GetCallerIdentityResponse, StatusResponse};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 /// A sentence names so many accounts.
@@ -26,6 +27,19 @@ pub enum CallerAccount {
         /// The prefix of its principals.
         name: String,
     },
+}
+
+/// A further account, as scripts and the console get it.
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "Account"))]
+pub struct AccountJson {
+    name: String,
+    id: String,
+    keys: u32,
+    keys_max: u32,
+    principals: u32,
+    created_ms: u64,
+    suspended_ms: u64,
 }
 
 impl CallerAccount {
@@ -114,17 +128,23 @@ impl CallerAccount {
     }
 }
 
-/// A further account, as the commands and the console list it.
+/// A further account, as the commands list it.
 pub fn account_json(account: &AccountInfo) -> Value {
-    json!({
-        "name": account.name,
-        "id": account.id,
-        "keys": account.keys,
-        "keys_max": account.keys_max,
-        "principals": account.principals,
-        "created_ms": account.created_ms,
-        "suspended_ms": account.suspended_ms,
-    })
+    json!(AccountJson::from(account))
+}
+
+impl From<&AccountInfo> for AccountJson {
+    fn from(account: &AccountInfo) -> Self {
+        Self {
+            name: account.name.clone(),
+            id: account.id.clone(),
+            keys: account.keys,
+            keys_max: account.keys_max,
+            principals: account.principals,
+            created_ms: account.created_ms,
+            suspended_ms: account.suspended_ms,
+        }
+    }
 }
 
 /// The account in an ARN. `None` for any other text.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_proto::CertificateState;
 use conclave_proto::v1::{CertificateInfo, ConsentInfo, EnrolmentInfo, PrincipalInfo};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::text::{escaped, or_dash, utc};
@@ -45,6 +46,18 @@ pub struct OpenToken {
     pub replaces: bool,
     /// How many further machines it can enrol. 0 unless it is a token for machines.
     pub machines_left: u32,
+}
+
+/// An enrolment, as scripts and the console get it.
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "Enrolment"))]
+pub struct EnrolmentJson {
+    name: String,
+    roles: Vec<String>,
+    creator: Option<String>,
+    creator_serial: Option<String>,
+    approvers: Vec<String>,
+    extended_by: Vec<String>,
 }
 
 impl Enrolments {
@@ -119,14 +132,19 @@ impl Enrolment {
 
     /// The facts of [`Self::to_text`], and the certificate of the creator.
     pub fn to_json(&self) -> Value {
-        json!({
-            "name": self.name,
-            "roles": self.roles,
-            "creator": self.by.creator.as_ref().map(|it| &it.principal),
-            "creator_serial": self.by.creator.as_ref().map(|it| &it.certificate_serial),
-            "approvers": self.approvers(),
-            "extended_by": self.extenders(),
-        })
+        json!(self.summarize())
+    }
+
+    /// The typed form of [`Self::to_json`].
+    pub fn summarize(&self) -> EnrolmentJson {
+        EnrolmentJson {
+            name: self.name.clone(),
+            roles: self.roles.clone(),
+            creator: self.by.creator.as_ref().map(|it| it.principal.clone()),
+            creator_serial: self.by.creator.as_ref().map(|it| it.certificate_serial.clone()),
+            approvers: self.approvers().into_iter().map(str::to_owned).collect(),
+            extended_by: self.extenders().into_iter().map(str::to_owned).collect(),
+        }
     }
 
     /// The token of an entry of the inventory, in any state.

@@ -17,6 +17,7 @@ pub mod inventory;
 pub mod key_query;
 pub mod key_scope;
 pub mod locked_out;
+mod pair;
 pub mod residency;
 pub mod table;
 pub mod text;
@@ -24,3 +25,4 @@ pub mod unused;
 pub mod usage;
 
 pub use copies::{Copies, is_multi_region};
+pub use pair::Pair;

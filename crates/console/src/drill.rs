@@ -39,11 +39,32 @@ enum DrillKind {
 }
 
 #[derive(Clone, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct DrillProgress {
     is_running: bool,
     error: Option<String>,
+    #[cfg_attr(test, ts(as = "Option<DrillReport>"))]
     report: Option<Value>,
 }
+
+/// A report as `conclave drill` prints or saves it. The console passes that JSON on unchanged.
+#[cfg(test)]
+#[derive(ts_rs::TS)]
+#[expect(dead_code, reason = "the struct only gives the page its type")]
+pub(crate) struct DrillReport {
+    #[ts(flatten)]
+    report: conclave_analysis::drill::Report,
+    /// Only for a drill that this console has just run.
+    #[ts(optional)]
+    html_file: Option<String>,
+}
+
+/// The checks as `conclave drill --check` prints them.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct Preflight(
+    #[cfg_attr(test, ts(as = "Vec<conclave_analysis::drill::Check>"))] Value,
+);
 
 impl DrillPlan {
     /// The name of the part that the drill takes away.
@@ -79,8 +100,8 @@ impl DrillRunner {
     }
 
     /// Returns the checks of the preflight.
-    pub(crate) async fn check(&self, plan: &DrillPlan) -> Result<Value, CallError> {
-        Ok(self.run(plan, &["--check"]).await?["checks"].clone())
+    pub(crate) async fn check(&self, plan: &DrillPlan) -> Result<Preflight, CallError> {
+        Ok(Preflight(self.run(plan, &["--check"]).await?["checks"].clone()))
     }
 
     pub(crate) fn start(self: &Arc<Self>, plan: DrillPlan) -> Result<(), CallError> {

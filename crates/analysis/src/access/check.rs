@@ -21,6 +21,7 @@ const LOCKOUT: &str = "Nobody could replace this policy, so a node refuses it wi
 
 /// The findings for one policy.
 #[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct CheckedPolicy {
     /// A [`kind_label`], or `policy` for a text that is no JSON.
     pub kind: &'static str,

@@ -27,7 +27,7 @@ pub use manifest::{DeclaredRule, InvalidPlan, KeyTable, Manifest, PrincipalTable
 pub use model::{Check, Decision, Key, Kinds, Model, OpenToken};
 pub use plan::trusts::find_trust_rule;
 pub use plan::{Plan, residency::PlannedRules};
-pub use replay::{Replay, ReplayReport};
+pub use replay::{Replay, ReplayJson, ReplayReport};
 pub(crate) use rights::is_trusted;
 pub use rights::{Access, ActionRight, OwnCall, ReachableRight, Right, Rights, uses_of, who_can};
 pub use service::{

@@ -36,7 +36,8 @@ pub struct ReplayReport {
 
 /// A group of requests whose decision changes. The details are those of the last request, or of the
 /// last successful request.
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 struct Flip {
     principal: String,
     action: String,
@@ -78,6 +79,17 @@ pub struct Replay {
     /// The number of the requests whose caller or key is in another account.
     across_accounts: u64,
     report: ReplayReport,
+}
+
+/// The report of a replay, as scripts and the console get it.
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "Replay"))]
+pub struct ReplayJson {
+    replayed: u64,
+    broken: u64,
+    flips: Vec<Flip>,
+    unreadable_keys: BTreeSet<String>,
+    warnings: Vec<String>,
 }
 
 impl Replay {
@@ -285,13 +297,18 @@ impl ReplayReport {
 
     /// The report for scripts.
     pub fn to_json(&self) -> Value {
-        json!({
-            "replayed": self.replayed,
-            "broken": self.broken(),
-            "flips": self.flips.values().collect::<Vec<_>>(),
-            "unreadable_keys": self.unreadable_keys,
-            "warnings": self.warnings,
-        })
+        json!(self.summarize())
+    }
+
+    /// The typed form of [`Self::to_json`].
+    pub fn summarize(&self) -> ReplayJson {
+        ReplayJson {
+            replayed: self.replayed,
+            broken: self.broken(),
+            flips: self.flips.values().cloned().collect(),
+            unreadable_keys: self.unreadable_keys.clone(),
+            warnings: self.warnings.clone(),
+        }
     }
 
     /// The report for people.

@@ -10,6 +10,7 @@ const EVENTS_MAX: usize = 50;
 
 /// Something that has happened to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Event {
     /// When a node noticed it, at most some seconds later.
     pub time_ms: u64,
@@ -25,6 +26,7 @@ pub struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "the texts of the events explain the variants")]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum EventKind {
     Started,
     Opened,

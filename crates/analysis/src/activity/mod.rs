@@ -16,6 +16,7 @@ use crate::text::utc;
 
 /// What has recently happened in the domain, for all accounts together.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Activity {
     /// `None` if no node reports.
     pub traffic: Option<Traffic>,

@@ -12,6 +12,7 @@ const UNBOUNDED: u64 = u64::MAX;
 
 /// The requests of a span of time. A client's retry counts as another request.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Traffic {
     /// The start of the first period.
     pub from_ms: u64,
@@ -29,6 +30,7 @@ pub struct Traffic {
 
 /// The requests of all nodes in one period.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Period {
     /// Cluster time.
     pub start_ms: u64,
@@ -39,6 +41,7 @@ pub struct Period {
 
 /// The numbers of requests, and their durations within the node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Figures {
     /// With any outcome.
     pub requests: u64,

@@ -17,6 +17,7 @@ pub(super) const SAMPLE_MS: u64 = 100;
 /// The outcome of a drill. Of several findings, the later variant decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum Verdict {
     #[default]
     Succeeded,
@@ -38,6 +39,7 @@ impl Verdict {
 
 /// Times within a drill are in milliseconds since its start.
 #[derive(Default, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Report {
     pub id: String,
     pub kind: &'static str,
@@ -76,6 +78,7 @@ pub struct Report {
 
 /// Who has run a drill, on which domain, and with which software.
 #[derive(Clone, Default, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Origin {
     pub principal: String,
     pub domain: String,
@@ -87,12 +90,14 @@ pub struct Origin {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Target {
     pub name: String,
     pub fault: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Check {
     pub name: String,
     pub passed: bool,
@@ -101,6 +106,7 @@ pub struct Check {
 
 /// The canary's calls before, during or after the fault.
 #[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Latency {
     pub phase: &'static str,
     pub calls: usize,
@@ -111,6 +117,7 @@ pub struct Latency {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "DrillEvent"))]
 pub struct Event {
     pub at_ms: u64,
     pub text: String,
@@ -118,6 +125,7 @@ pub struct Event {
 
 /// An outage of a target, or a step of a restore.
 #[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Span {
     pub label: String,
     pub from_ms: u64,
@@ -126,6 +134,7 @@ pub struct Span {
 
 /// The result of a drill, as the cluster keeps it.
 #[derive(Clone, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "Drill"))]
 pub struct Summary {
     pub id: String,
     pub kind: String,

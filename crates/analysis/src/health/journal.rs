@@ -2,6 +2,7 @@
 
 use conclave_kms::journal::JournalMode;
 use conclave_proto::v1::{JournalStatus, StatusResponse};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::code::Code;
@@ -11,6 +12,22 @@ use crate::text::utc;
 
 /// A healthy journal takes seconds. Equals the limit of the alert `ConclaveKeyJournalBehind`.
 const WAITING_MS_MAX: u64 = 60_000;
+
+/// The state of the key journal, as scripts and the console get it.
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "Journal"))]
+pub struct JournalJson {
+    mode: String,
+    all_saved: bool,
+    waiting_keys: u32,
+    continuous: bool,
+    waiting_changes: u32,
+    blocked_keys: u32,
+    waiting_since: Option<String>,
+    last_saved: Option<String>,
+    awaits_backup: bool,
+    repository: Option<String>,
+}
 
 /// `None` before init, and from a node that is older than the journal.
 pub fn of(status: &StatusResponse) -> Option<&JournalStatus> {
@@ -30,21 +47,27 @@ pub fn is_all_saved(journal: &JournalStatus) -> bool {
         && !journal.awaits_backup
 }
 
-/// The journal for scripts and the console.
+/// The journal for scripts.
 pub fn to_json(journal: &JournalStatus) -> Value {
-    let time = |ms: u64| (ms != 0).then(|| utc(ms));
-    json!({
-        "mode": journal.mode,
-        "all_saved": is_all_saved(journal),
-        "waiting_keys": journal.waiting_keys,
-        "continuous": journal.continuous,
-        "waiting_changes": journal.waiting_changes,
-        "blocked_keys": journal.blocked_keys,
-        "waiting_since": time(journal.oldest_waiting_ms),
-        "last_saved": time(journal.last_saved_ms),
-        "awaits_backup": journal.awaits_backup,
-        "repository": (!journal.repository.is_empty()).then_some(&journal.repository),
-    })
+    json!(JournalJson::from(journal))
+}
+
+impl From<&JournalStatus> for JournalJson {
+    fn from(journal: &JournalStatus) -> Self {
+        let time = |ms: u64| (ms != 0).then(|| utc(ms));
+        Self {
+            mode: journal.mode.clone(),
+            all_saved: is_all_saved(journal),
+            waiting_keys: journal.waiting_keys,
+            continuous: journal.continuous,
+            waiting_changes: journal.waiting_changes,
+            blocked_keys: journal.blocked_keys,
+            waiting_since: time(journal.oldest_waiting_ms),
+            last_saved: time(journal.last_saved_ms),
+            awaits_backup: journal.awaits_backup,
+            repository: (!journal.repository.is_empty()).then_some(&journal.repository).cloned(),
+        }
+    }
 }
 
 /// The problems that `conclave doctor` reports about the journal.

@@ -29,6 +29,6 @@ pub use people::check_second_person;
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{
-    EMPTY_NODE_ADVICE, account_status_json, expiry, fence, has_quorum, is_current, node_json,
-    placement_json, status_json,
+    EMPTY_NODE_ADVICE, PlacementJson, account_status_json, expiry, fence, has_quorum, is_current,
+    node_json, placement_json, status_json,
 };

@@ -8,6 +8,7 @@ use super::code::Code;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum Severity {
     /// The cluster is unsafe to change, or is failing already.
     Failure,
@@ -17,6 +18,7 @@ pub enum Severity {
 
 /// One problem with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Problem {
     /// A stable name for scripts, such as `node-down`.
     pub code: String,

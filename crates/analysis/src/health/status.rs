@@ -1,6 +1,7 @@
 //! Facts that follow from the status of a cluster, and the status as JSON.
 
 use conclave_proto::v1::{Finding, FindingKind, NodeStatus, PlacementStatus, StatusResponse};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{recovery_key, restart_readiness};
@@ -10,6 +11,18 @@ use crate::text::{utc, utc_secs};
 pub const EMPTY_NODE_ADVICE: &str = "check the endpoints, and that the node's disk is \
     mounted. If this disk is lost, run `conclave node replace`. If all disks are lost, run \
     `conclave backup restore`. Only for a new cluster, run `conclave operator init`";
+
+/// The allowed regions and the survival goal. An absent value is null.
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "Placement"))]
+pub struct PlacementJson {
+    regions: Vec<String>,
+    survive: Option<String>,
+    home: Option<String>,
+    goal_met: bool,
+    summary: Option<String>,
+    advice: Option<String>,
+}
 
 /// Whether the answering node has a quorum. Otherwise its list of members may be old.
 pub fn is_current(status: &StatusResponse) -> bool {
@@ -142,16 +155,21 @@ pub fn expiry(not_after: i64) -> String {
     if not_after == 0 { String::new() } else { utc_secs(not_after) }
 }
 
-/// The JSON form of a placement. An absent value is null.
 /// The allowed regions and the survival goal for scripts.
 pub fn placement_json(placement: &PlacementStatus) -> Value {
-    let or_null = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    json!({
-        "regions": placement.regions,
-        "survive": or_null(&placement.survive),
-        "home": or_null(&placement.home),
-        "goal_met": placement.goal_met,
-        "summary": or_null(&placement.summary),
-        "advice": or_null(&placement.advice),
-    })
+    json!(PlacementJson::from(placement))
+}
+
+impl From<&PlacementStatus> for PlacementJson {
+    fn from(placement: &PlacementStatus) -> Self {
+        let or_null = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        Self {
+            regions: placement.regions.clone(),
+            survive: or_null(&placement.survive),
+            home: or_null(&placement.home),
+            goal_met: placement.goal_met,
+            summary: or_null(&placement.summary),
+            advice: or_null(&placement.advice),
+        }
+    }
 }

@@ -77,6 +77,7 @@ pub struct UsageFilter {
 /// The number of like requests on a day.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct UsageRow {
     pub day: String,
     pub principal: String,

@@ -3,6 +3,7 @@
 use serde::de::DeserializeOwned;
 
 use super::call::Call;
+use super::output::CallOutput;
 use crate::{command::Command, web::response::CallResult};
 
 /// The part of an id that a person types to confirm.
@@ -10,6 +11,9 @@ const TYPED_ID_CHARS: usize = 8;
 
 /// The parameters of an action, without the field `confirm`.
 pub(super) trait Action: DeserializeOwned + Send + 'static {
+    /// The result for the page. `()` becomes null.
+    type Output: CallOutput;
+
     /// The commands with the same effect. The page asks while a person types, so any field may be
     /// empty.
     fn commands(&self) -> Vec<Command>;
@@ -25,7 +29,7 @@ pub(super) trait Action: DeserializeOwned + Send + 'static {
     }
 
     /// Runs after the guards of the console. The nodes decide about the person's rights.
-    fn perform(self, call: Call) -> impl Future<Output = CallResult> + Send;
+    fn perform(self, call: Call) -> impl Future<Output = CallResult<Self::Output>> + Send;
 }
 
 /// The beginning of a long id, for a phrase.

@@ -1,11 +1,12 @@
 //! Searches of the audit log, the aliases of its keys, the use of a key, and receipts.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use conclave_analysis::audit::entry_json;
+use conclave_analysis::audit::EntryJson;
 use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::text::key_id;
-use conclave_analysis::usage::{Usage, UsageFilter};
+use conclave_analysis::usage::{Usage, UsageFilter, UsageRow};
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::Step;
 use conclave_audit::{Verifier, VerifierKey, export::Line, receipt::Receipt};
@@ -18,8 +19,7 @@ use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias, search_keys};
 use conclave_proto::Exception;
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest, SearchKeysRequest};
-use serde::Deserialize;
-use serde_json::{Map, json};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::call::{Call, parse_past_ms};
@@ -79,7 +79,50 @@ pub(super) struct UseRequest {
     all: bool,
 }
 
-pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct EntryPage {
+    items: Vec<EntryJson>,
+    next: Option<String>,
+    hidden: usize,
+    archived: u64,
+    notes: Vec<String>,
+    command: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct AliasesByArn {
+    keys: BTreeMap<String, KeyNames>,
+    are_hidden: bool,
+    is_cut: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct KeyNames {
+    id: String,
+    aliases: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct KeyUse {
+    rows: Vec<UsageRow>,
+    entries: u64,
+    cut_at_ms: Option<u64>,
+    notes: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct VerifiedReceipt {
+    receipt: String,
+    origin: String,
+    size: u64,
+}
+
+pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult<EntryPage> {
     // A person who names an action or a request wants to see it.
     let hides_own_reads = filters.own_reads == OwnReads::Hide
         && filters.action.is_empty()
@@ -125,7 +168,7 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
         if is_hidden && hidden < hidden_max {
             hidden += 1;
         } else if !is_hidden && items.len() < PAGE_ENTRIES {
-            items.push(entry_json(&item));
+            items.push(EntryJson::from(&item));
         } else {
             next = Some(format!("{}-{}", item.index, item.time_ms));
             break;
@@ -138,14 +181,7 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
         notes.extend(lost.iter().map(|warning| format!("Incomplete: {warning}.")));
         archived = call.client().head(AuditHeadRequest::default()).await?.value.first;
     }
-    Ok(json!({
-        "items": items,
-        "next": next,
-        "hidden": hidden,
-        "archived": archived,
-        "notes": notes,
-        "command": command,
-    }))
+    Ok(EntryPage { items, next, hidden, archived, notes, command })
 }
 
 impl ListRequest {
@@ -178,14 +214,17 @@ fn only_looks(entry: &Entry) -> bool {
 
 /// The present aliases of keys, by ARN, with one call and one audit entry. The result lacks
 /// destroyed keys, and those of other accounts.
-pub(super) async fn aliases(call: Call, AliasesRequest { arns }: AliasesRequest) -> CallResult {
+pub(super) async fn aliases(
+    call: Call,
+    AliasesRequest { arns }: AliasesRequest,
+) -> CallResult<AliasesByArn> {
     // A denied request can name anything as its key.
     let ids = arns.iter().map(|arn| key_id(arn)).filter(|id| is_key_id(id));
     let key_ids: Vec<_> = ids.map(str::to_owned).collect();
-    let mut keys = Map::new();
+    let mut keys = BTreeMap::new();
     // Without ids, the search would list all keys.
     if key_ids.is_empty() {
-        return Ok(json!({ "keys": keys, "are_hidden": false, "is_cut": false }));
+        return Ok(AliasesByArn { keys, are_hidden: false, is_cut: false });
     }
     let limit = i32::try_from(key_ids.len()).ok();
     let request = SearchKeysRequest { key_ids, limit, ..Default::default() };
@@ -194,9 +233,9 @@ pub(super) async fn aliases(call: Call, AliasesRequest { arns }: AliasesRequest)
     let is_cut = page.next_marker.is_some();
     for key in page.keys {
         let aliases = key.key_metadata.map(|it| it.aliases).unwrap_or_default();
-        keys.insert(key.key_arn, json!({ "id": key.key_id, "aliases": aliases }));
+        keys.insert(key.key_arn, KeyNames { id: key.key_id, aliases });
     }
-    Ok(json!({ "keys": keys, "are_hidden": page.aliases_hidden, "is_cut": is_cut }))
+    Ok(AliasesByArn { keys, are_hidden: page.aliases_hidden, is_cut })
 }
 
 /// `None` if `resource` is no key.
@@ -218,16 +257,19 @@ async fn find_key_scope(call: &Call, resource: &str) -> Result<Option<KeyScope>,
     }
 }
 
-pub(super) async fn entry(call: Call, EntryRequest { index }: EntryRequest) -> CallResult {
+pub(super) async fn entry(
+    call: Call,
+    EntryRequest { index }: EntryRequest,
+) -> CallResult<EntryJson> {
     let request = ListAuditRequest { first: index, limit: 1, ..Default::default() };
     let found = Search::start(&call.client().into(), request).await?.next().await?;
-    Ok(entry_json(&found.filter(|item| item.index == index).ok_or_else(|| no_entry(index))?))
+    Ok(EntryJson::from(&found.filter(|item| item.index == index).ok_or_else(|| no_entry(index))?))
 }
 
 pub(super) async fn key_use(
     call: Call,
     UseRequest { arn, since_ms, all }: UseRequest,
-) -> CallResult {
+) -> CallResult<KeyUse> {
     let mut request = ListAuditRequest {
         since_ms,
         newest_first: true,
@@ -254,21 +296,24 @@ pub(super) async fn key_use(
     drop(search);
     let rows = usage.rows(&UsageFilter { key: Some(arn), ..UsageFilter::default() });
     let notes = [usage.notes(&rows), coverage(call.client(), since_ms).await?].concat();
-    Ok(json!({ "rows": rows, "entries": entries, "cut_at_ms": cut_at_ms, "notes": notes }))
+    Ok(KeyUse { rows, entries, cut_at_ms, notes })
 }
 
-pub(super) async fn receipt(call: Call, EntryRequest { index }: EntryRequest) -> CallResult {
+pub(super) async fn receipt(
+    call: Call,
+    EntryRequest { index }: EntryRequest,
+) -> CallResult<VerifiedReceipt> {
     let key = call.domain.audit_key.clone().map_err(CallError::not_done)?;
     let bytes = match fetch_receipt(call.client(), index).await? {
         Some(receipt) => receipt.encode(),
         None => build_receipt(&call, &key, index).await?.encode(),
     };
     let (_, checkpoint) = Receipt::verify(&bytes, &key).map_err(unproven)?;
-    Ok(json!({
-        "receipt": String::from_utf8_lossy(&bytes),
-        "origin": checkpoint.origin.as_str(),
-        "size": checkpoint.size,
-    }))
+    Ok(VerifiedReceipt {
+        receipt: String::from_utf8_lossy(&bytes).into_owned(),
+        origin: checkpoint.origin.as_str().to_owned(),
+        size: checkpoint.size,
+    })
 }
 
 /// Reads the whole log, for a node that sends no proof.

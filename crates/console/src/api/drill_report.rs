@@ -11,8 +11,8 @@ use conclave_crypto::sha256;
 use conclave_input::{Limit, read_bytes};
 use conclave_neighbour::Neighbour;
 use conclave_proto::v1::ListDrillsRequest;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::call::Call;
 use crate::{error::CallError, web::response::CallResult};
@@ -29,7 +29,20 @@ pub(super) struct ReportRequest {
     text: Option<String>,
 }
 
-pub(super) async fn show(call: Call, ReportRequest { id, text }: ReportRequest) -> CallResult {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct PastDrill {
+    drill: Summary,
+    #[cfg_attr(test, ts(as = "Option<crate::drill::DrillReport>"))]
+    report: Option<Value>,
+    /// Why there is no report.
+    problem: Option<String>,
+}
+
+pub(super) async fn show(
+    call: Call,
+    ReportRequest { id, text }: ReportRequest,
+) -> CallResult<PastDrill> {
     // The listing also makes the nodes decide whether the person may see drills.
     let drills = Summary::list(call.client().list_drills(ListDrillsRequest {}).await?.value);
     let drill = drills.into_iter().find(|drill| drill.id == id).ok_or_else(|| {
@@ -47,8 +60,8 @@ pub(super) async fn show(call: Call, ReportRequest { id, text }: ReportRequest) 
         }
     };
     Ok(match content.and_then(|content| verify(&content, &drill.report_sha256)) {
-        Ok(report) => json!({ "drill": drill, "report": report, "problem": Value::Null }),
-        Err(problem) => json!({ "drill": drill, "report": Value::Null, "problem": problem }),
+        Ok(report) => PastDrill { drill, report: Some(report), problem: None },
+        Err(problem) => PastDrill { drill, report: None, problem: Some(problem) },
     })
 }
 
@@ -80,6 +93,8 @@ fn verify(content: &[u8], recorded_sha256: &str) -> Result<Value, String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

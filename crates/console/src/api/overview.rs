@@ -5,8 +5,9 @@ use std::time::Duration;
 use conclave_analysis::access::{Kinds, Manifest};
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::activity::Activity;
+use conclave_analysis::health::journal::{self, JournalJson};
 use conclave_analysis::health::{
-    Observation, explain_no_quorum, has_quorum, is_current, journal, placement_json, run_checks,
+    Observation, PlacementJson, Problem, explain_no_quorum, has_quorum, is_current, run_checks,
 };
 use conclave_audit::subject::subject_name;
 use conclave_client::{Client, ClientError};
@@ -18,8 +19,7 @@ use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, QuotaUse, StatusRequest, StatusResponse,
 };
 use conclave_proto::{Exception, LinkCondition};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::call::Call;
 use crate::command::Command;
@@ -40,7 +40,121 @@ pub(super) struct NodeRequest {
     api: String,
 }
 
-pub(super) async fn health(call: Call) -> CallResult {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Health {
+    domain: String,
+    /// Null if the domain has a single account.
+    account: Option<String>,
+    /// Such an account sees no links, drills, backups and receipts.
+    is_further_account: bool,
+    /// The beginning of the names of the account's principals. Empty in the first account.
+    name_prefix: String,
+    quotas: Vec<Quota>,
+    leader: String,
+    no_quorum: Option<String>,
+    is_unproven: bool,
+    spare_voters: Option<u32>,
+    placement: Option<PlacementJson>,
+    drill_targets: Vec<String>,
+    backup_ms: u64,
+    restorable_until_ms: u64,
+    journal: Option<JournalJson>,
+    nodes: Vec<Member>,
+    link_findings: Vec<LinkFinding>,
+    problems: Vec<Problem>,
+    /// Null for a further account, and for an unproven status.
+    activity: Option<Activity>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct Quota {
+    quota: String,
+    used: u32,
+    max: u32,
+    is_nearly_used: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct LinkFinding {
+    link: String,
+    is_broken: bool,
+    detail: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct NodeCommands {
+    seal: String,
+    drain: String,
+    undrain: String,
+    replace: String,
+    remove: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Team {
+    services: Option<Vec<TeamService>>,
+    may_read_audit: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct TeamService {
+    name: String,
+    roles: Vec<String>,
+    is_principal: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Link {
+    name: String,
+    state: String,
+    reason: String,
+    regions: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct PolicyReview {
+    problems: Vec<Problem>,
+    gap: Option<String>,
+}
+
+/// A node. A value that is not known, or that a further account may not see, is 0, empty or null.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct Member {
+    name: String,
+    state: String,
+    role: String,
+    seal: String,
+    region: String,
+    zone: String,
+    drained: bool,
+    has_quorum: bool,
+    lag_ms: Option<u64>,
+    round_trip_us: Option<u64>,
+    detail: String,
+    hsm_status: String,
+    api: String,
+    peer: String,
+    version: String,
+    feature_level: u32,
+    term: u64,
+    applied_index: u64,
+    audit_size: u64,
+    disk_free_bytes: u64,
+    disk_size_bytes: u64,
+    certificate_not_after_ms: i64,
+    ca_not_after_ms: i64,
+}
+
+pub(super) async fn health(call: Call) -> CallResult<Health> {
     let began_ms = now_ms();
     let (status, is_open) = match poll_status(call.client()).await {
         // All valid credentials may ask for the status, so the trust has ended.
@@ -64,80 +178,95 @@ pub(super) async fn health(call: Call) -> CallResult {
     let targets = status.drill.iter().filter(|_| !is_unproven).flat_map(|drill| &drill.targets);
     let activity = Activity::of(status).filter(|_| !is_unproven);
     let account = CallerAccount::of(status);
-    Ok(json!({
-        "domain": status.domain,
-        "account": account.label(),
-        "is_further_account": account.is_further(),
-        "name_prefix": account.missing_prefix("").unwrap_or_default(),
-        "quotas": status.quotas.iter().map(quota_json).collect::<Value>(),
-        "leader": status.leader,
-        "no_quorum": (!has_quorum(status)).then(|| explain_no_quorum(status)),
-        "is_unproven": is_unproven,
-        "spare_voters": status.spare_voters,
-        "placement": status.placement.as_ref().map(placement_json),
-        "drill_targets": targets.map(|target| &target.name).collect::<Vec<_>>(),
-        "backup_ms": status.restart_readiness.as_ref().map_or(0, |it| it.backup_ms),
-        "restorable_until_ms": status.restart_readiness.as_ref().map_or(0, |it| it.restorable_until_ms.unwrap_or(it.backup_ms)),
-        "journal": journal::of(status).map(journal::to_json),
-        "nodes": status.nodes.iter().map(member_json).collect::<Value>(),
-        "link_findings": link_findings(status),
-        "problems": problems,
-        "activity": activity,
-    }))
+    Ok(Health {
+        domain: status.domain.clone(),
+        account: account.label(),
+        is_further_account: account.is_further(),
+        name_prefix: account.missing_prefix("").unwrap_or_default(),
+        quotas: status.quotas.iter().map(Quota::from).collect(),
+        leader: status.leader.clone(),
+        no_quorum: (!has_quorum(status)).then(|| explain_no_quorum(status)),
+        is_unproven,
+        spare_voters: status.spare_voters,
+        placement: status.placement.as_ref().map(PlacementJson::from),
+        drill_targets: targets.map(|target| target.name.clone()).collect(),
+        backup_ms: status.restart_readiness.as_ref().map_or(0, |it| it.backup_ms),
+        restorable_until_ms: status
+            .restart_readiness
+            .as_ref()
+            .map_or(0, |it| it.restorable_until_ms.unwrap_or(it.backup_ms)),
+        journal: journal::of(status).map(JournalJson::from),
+        nodes: status.nodes.iter().map(Member::from).collect(),
+        link_findings: link_findings(status),
+        problems,
+        activity,
+    })
 }
 
 /// The commands that change a node, which the console leaves to operators. Makes no call to the
 /// cluster.
-pub(super) fn node_commands(call: &Call, NodeRequest { name, api }: &NodeRequest) -> CallResult {
+pub(super) fn node_commands(
+    call: &Call,
+    NodeRequest { name, api }: &NodeRequest,
+) -> CallResult<NodeCommands> {
     let text = |subcommand, argument: &str| {
         Command::new(subcommand).argument(argument).to_text(&call.domain.name)
     };
     let endpoint = format!("https://{}", if api.is_empty() { "HOST:PORT" } else { api });
     let seal = Command::new("operator seal").option("endpoints", &endpoint);
-    Ok(json!({
-        "seal": seal.to_text(&call.domain.name),
-        "drain": text("node drain", name),
-        "undrain": text("node undrain", name),
-        "replace": text("node replace", &format!("{name}=HOST:PORT")),
-        "remove": text("node remove", name),
-    }))
+    Ok(NodeCommands {
+        seal: seal.to_text(&call.domain.name),
+        drain: text("node drain", name),
+        undrain: text("node undrain", name),
+        replace: text("node replace", &format!("{name}=HOST:PORT")),
+        remove: text("node remove", name),
+    })
 }
 
 /// A team's services, however they got their access, and whether the person may read its denials. To
 /// try that would add one.
-pub(super) async fn team(call: Call) -> CallResult {
+pub(super) async fn team(call: Call) -> CallResult<Team> {
     let model = load(call.client(), Kinds::default(), &Manifest::default()).await?;
     let clients = model
         .principals
         .values()
         .filter(|it| !it.marked && !BuiltInRole::Operator.is_in(&it.roles));
     let mut services: Vec<_> = clients
-        .map(|it| json!({ "name": it.name, "roles": it.roles, "is_principal": true }))
+        .map(|it| TeamService {
+            name: it.name.clone(),
+            roles: it.roles.clone(),
+            is_principal: true,
+        })
         .collect();
     for (role, trusts) in &model.trusts {
         let names = trusts.iter().map(|it| subject_name(&it.issuer, &it.subject));
-        services.extend(
-            names.map(|name| json!({ "name": name, "roles": [role], "is_principal": false })),
-        );
+        services.extend(names.map(|name| TeamService {
+            name,
+            roles: vec![role.clone()],
+            is_principal: false,
+        }));
     }
-    Ok(json!({
-        "services": (model.known.roles && model.known.principals).then_some(services),
-        "may_read_audit": model.denial_of_caller("conclave:ListAudit", "*").is_none(),
-    }))
+    Ok(Team {
+        services: (model.known.roles && model.known.principals).then_some(services),
+        may_read_audit: model.denial_of_caller("conclave:ListAudit", "*").is_none(),
+    })
 }
 
-pub(super) async fn links(call: Call) -> CallResult {
+pub(super) async fn links(call: Call) -> CallResult<Vec<Link>> {
     let links = call.client().list_links(ListLinksRequest {}).await?.value.links;
-    let links = links.iter().filter(|link| !link.is_in(LinkCondition::Removed)).map(
-        |it| json!({ "name": it.name, "state": it.state, "reason": it.reason, "regions": it.regions }),
-    );
+    let links = links.iter().filter(|link| !link.is_in(LinkCondition::Removed)).map(|it| Link {
+        name: it.name.clone(),
+        state: it.state.clone(),
+        reason: it.reason.clone(),
+        regions: it.regions.clone(),
+    });
     Ok(links.collect())
 }
 
-pub(super) async fn review_policies(call: Call) -> CallResult {
+pub(super) async fn review_policies(call: Call) -> CallResult<PolicyReview> {
     call.report("Reading the policies…", None);
     let (problems, gap) = check_policies(call.client()).await;
-    Ok(json!({ "problems": problems, "gap": gap }))
+    Ok(PolicyReview { problems, gap })
 }
 
 /// Like [`fetch_status`], but stays with one node while that node has a quorum. Status calls queue
@@ -155,46 +284,59 @@ async fn poll_status(client: &Client) -> Result<(StatusResponse, bool), ClientEr
     fetch_status(&client, false).await
 }
 
-fn quota_json(it: &QuotaUse) -> Value {
-    json!({ "quota": it.quota, "used": it.used, "max": it.max, "is_nearly_used": it.is_nearly_used })
+impl From<&QuotaUse> for Quota {
+    fn from(it: &QuotaUse) -> Self {
+        Self {
+            quota: it.quota.clone(),
+            used: it.used,
+            max: it.max,
+            is_nearly_used: it.is_nearly_used,
+        }
+    }
 }
 
-fn member_json(node: &NodeStatus) -> Value {
-    json!({
-        "name": node.id,
-        "state": node.state,
-        "role": node.role,
-        "seal": node.seal,
-        "region": node.region,
-        "zone": node.zone,
-        "drained": node.drained,
-        "has_quorum": node.has_quorum,
-        "lag_ms": node.lag_ms,
-        "round_trip_us": node.round_trip_us,
-        "detail": node.detail,
-        "hsm_status": node.hsm_status,
-        "api": node.api,
-        "peer": node.peer,
-        "version": node.version_with_commit(),
-        "feature_level": node.feature_level,
-        "term": node.term,
-        "applied_index": node.applied_index,
-        "audit_size": node.audit_size,
-        "disk_free_bytes": node.disk_free_bytes,
-        "disk_size_bytes": node.disk_size_bytes,
-        "certificate_not_after_ms": node.certificate_not_after.saturating_mul(1000),
-        "ca_not_after_ms": node.ca_not_after.saturating_mul(1000),
-    })
+impl From<&NodeStatus> for Member {
+    fn from(node: &NodeStatus) -> Self {
+        Self {
+            name: node.id.clone(),
+            state: node.state.clone(),
+            role: node.role.clone(),
+            seal: node.seal.clone(),
+            region: node.region.clone(),
+            zone: node.zone.clone(),
+            drained: node.drained,
+            has_quorum: node.has_quorum,
+            lag_ms: node.lag_ms,
+            round_trip_us: node.round_trip_us,
+            detail: node.detail.clone(),
+            hsm_status: node.hsm_status.clone(),
+            api: node.api.clone(),
+            peer: node.peer.clone(),
+            version: node.version_with_commit(),
+            feature_level: node.feature_level,
+            term: node.term,
+            applied_index: node.applied_index,
+            audit_size: node.audit_size,
+            disk_free_bytes: node.disk_free_bytes,
+            disk_size_bytes: node.disk_size_bytes,
+            certificate_not_after_ms: node.certificate_not_after.saturating_mul(1000),
+            ca_not_after_ms: node.ca_not_after.saturating_mul(1000),
+        }
+    }
 }
 
 /// Only the leader talks to other domains.
-fn link_findings(status: &StatusResponse) -> Vec<Value> {
+fn link_findings(status: &StatusResponse) -> Vec<LinkFinding> {
     let leader = status.nodes.iter().filter(|node| node.id == status.leader);
     let mut found = Vec::new();
     for it in leader.flat_map(|node| &node.findings) {
         let is_broken = it.kind() == FindingKind::LinkBroken;
         if is_broken || it.kind() == FindingKind::LinkBehind {
-            found.push(json!({ "link": it.subject, "is_broken": is_broken, "detail": it.detail }));
+            found.push(LinkFinding {
+                link: it.subject.clone(),
+                is_broken,
+                detail: it.detail.clone(),
+            });
         }
     }
     found

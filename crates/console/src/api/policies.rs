@@ -1,6 +1,6 @@
 //! The editor for the policy of a key or of a role.
 
-use conclave_analysis::access::{Kinds, Manifest, Model, check_policy};
+use conclave_analysis::access::{CheckedPolicy, Kinds, Manifest, Model, ReplayJson, check_policy};
 use conclave_analysis::text::{canonical, diff};
 use conclave_client::Client;
 use conclave_input::time::now_ms;
@@ -8,8 +8,7 @@ use conclave_inspect::access::{self, all_roles, load, load_key};
 use conclave_kms::any_environment;
 use conclave_policy::PolicyKind;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest, UpdateRoleRequest};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::action::{Action, short_id};
 use super::call::{Call, parse_past_ms};
@@ -42,6 +41,13 @@ pub(super) struct SaveRequest {
     draft: Draft,
     /// The policy with which the person has begun.
     stored: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Comparison {
+    diff: String,
+    warnings: Vec<String>,
 }
 
 impl PolicyTarget {
@@ -80,17 +86,17 @@ impl PolicyTarget {
     }
 }
 
-pub(super) async fn show(call: Call, target: PolicyTarget) -> CallResult {
-    Ok(json!(target.read(call.client()).await?))
+pub(super) async fn show(call: Call, target: PolicyTarget) -> CallResult<String> {
+    target.read(call.client()).await
 }
 
 /// Runs while the person types, and so makes no call to the cluster.
-pub(super) fn check(Draft { target, text }: &Draft) -> CallResult {
-    Ok(json!(check_policy(text, Some(target.kind()), &any_environment(now_ms()), None)))
+pub(super) fn check(Draft { target, text }: &Draft) -> CallResult<CheckedPolicy> {
+    Ok(check_policy(text, Some(target.kind()), &any_environment(now_ms()), None))
 }
 
 /// The difference from the stored policy, and the warnings that need the domain's names.
-pub(super) async fn compare(call: Call, Draft { target, text }: Draft) -> CallResult {
+pub(super) async fn compare(call: Call, Draft { target, text }: Draft) -> CallResult<Comparison> {
     let model = target.load_model(call.client(), Kinds::default()).await?;
     let mut environment = model.environment();
     environment.key_arn = model.keys.keys().next().cloned();
@@ -100,15 +106,16 @@ pub(super) async fn compare(call: Call, Draft { target, text }: Draft) -> CallRe
         return Err(CallError::invalid(error));
     }
     let stored = target.read(call.client()).await?;
-    Ok(
-        json!({ "diff": diff(&canonical(&stored), &canonical(&text)), "warnings": checked.warnings }),
-    )
+    Ok(Comparison {
+        diff: diff(&canonical(&stored), &canonical(&text)),
+        warnings: checked.warnings,
+    })
 }
 
 pub(super) async fn replay(
     call: Call,
     ReplayRequest { draft, since }: ReplayRequest,
-) -> CallResult {
+) -> CallResult<ReplayJson> {
     let since_ms = parse_past_ms("Since", &since)?.map_or(0, |time| *time.start());
     let current = draft.target.load_model(call.client(), Kinds::ALL).await?;
     let planned = match &draft.target {
@@ -119,10 +126,14 @@ pub(super) async fn replay(
     };
     let planned = planned.map_err(CallError::invalid)?;
     let report = |progress| call.report(progress, None);
-    Ok(access::replay(&call.client().into(), current, planned, since_ms, &report).await?.to_json())
+    Ok(access::replay(&call.client().into(), current, planned, since_ms, &report)
+        .await?
+        .summarize())
 }
 
 impl Action for SaveRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         let Draft { target, text } = &self.draft;
         vec![match target {
@@ -147,7 +158,7 @@ impl Action for SaveRequest {
         matches!(self.draft.target, PolicyTarget::Role { .. })
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let Draft { target, text } = self.draft;
         // The API has no conditional write, so a change between these two calls goes unnoticed.
         if target.read(call.client()).await? != self.stored {
@@ -166,6 +177,6 @@ impl Action for SaveRequest {
                 call.client().update_role(update).await?;
             }
         }
-        Ok(Value::Null)
+        Ok(())
     }
 }

@@ -3,16 +3,21 @@
 //! An action has already passed the checks of Host, Origin and session, like every call. A new row
 //! also needs an entry in `scripts/integrations/tests/console/actions.py`.
 
+use std::collections::BTreeMap;
+
 use conclave_inspect::approvals::fetch;
 use futures::{FutureExt, future::BoxFuture};
 use http::StatusCode;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use self::Callers::{Certificate, Sessions};
 use super::access::{certificate, principal, role, service, workload};
 use super::action::Action;
 use super::call::Call;
+#[cfg(test)]
+use super::declarations::Declarations;
+use super::output::to_json;
 use super::{approvals, drills, keys, policies};
 use crate::command::{Command, script};
 use crate::error::CallError;
@@ -53,6 +58,8 @@ pub(super) struct Row {
     name: &'static str,
     callers: Callers,
     parse: fn(Value) -> Result<Parsed, CallError>,
+    #[cfg(test)]
+    declare: fn(&mut Declarations, &str),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -80,7 +87,13 @@ pub(super) struct CommandRequest {
 
 impl Row {
     const fn of<A: Action>(name: &'static str, callers: Callers) -> Self {
-        Self { name, callers, parse: parse::<A> }
+        Self {
+            name,
+            callers,
+            parse: parse::<A>,
+            #[cfg(test)]
+            declare: Declarations::add_call::<A::Output>,
+        }
     }
 
     pub(super) fn find(name: &str) -> Result<&'static Self, CallError> {
@@ -116,15 +129,22 @@ impl Row {
 }
 
 /// For each action, whether this console can perform it.
-pub(super) fn list(call: &Call) -> Value {
+pub(super) fn list(call: &Call) -> BTreeMap<&'static str, bool> {
     let is_possible = |row: &Row| row.callers == Sessions || call.certificate().is_ok();
     ACTIONS.iter().map(|row| (row.name, is_possible(row))).collect()
 }
 
 /// The equivalent of an action on the command line. Makes no call to the cluster.
-pub(super) fn command(call: &Call, request: CommandRequest) -> CallResult {
+pub(super) fn command(call: &Call, request: CommandRequest) -> CallResult<String> {
     let action = (Row::find(&request.action)?.parse)(request.parameters)?;
-    Ok(json!(script(&action.commands, &call.domain.name)))
+    Ok(script(&action.commands, &call.domain.name))
+}
+
+#[cfg(test)]
+pub(super) fn declare(declarations: &mut Declarations) {
+    for row in ACTIONS {
+        (row.declare)(declarations, row.name);
+    }
 }
 
 fn parse<A: Action>(parameters: Value) -> Result<Parsed, CallError> {
@@ -133,7 +153,7 @@ fn parse<A: Action>(parameters: Value) -> Result<Parsed, CallError> {
         commands: action.commands(),
         phrase: action.phrase(),
         needs_certificate: action.needs_certificate(),
-        perform: Box::new(move |call| action.perform(call).boxed()),
+        perform: Box::new(move |call| action.perform(call).map(to_json).boxed()),
     })
 }
 

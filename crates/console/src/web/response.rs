@@ -19,7 +19,7 @@ use crate::error::CallError;
 
 pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 pub(crate) type Response = http::Response<ResponseBody>;
-pub(crate) type CallResult = Result<Value, CallError>;
+pub(crate) type CallResult<T = Value> = Result<T, CallError>;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(400);
 const JSON_LINES: &str = "application/json";
@@ -42,6 +42,7 @@ const HEADERS: [(&str, &str); 7] = [
 ];
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Progress {
     pub(crate) text: String,
     /// From 0 to 1, if known.

@@ -2,6 +2,7 @@
 
 mod consequences;
 
+use conclave_analysis::Pair;
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
 use conclave_audit::parameters::{DEPARTURES_SHA256, PERSON_KEY, PLAN_SHA256, TRUSTS_SHA256};
 use conclave_client::Client;
@@ -9,9 +10,10 @@ use conclave_crypto::sha256;
 use conclave_kms::Action;
 use conclave_kms::access::approval_message;
 use conclave_pki::domain::DomainId;
-use conclave_proto::audit::{ApprovalStatement, Pair};
+use conclave_proto::audit::{self, ApprovalStatement};
 use conclave_proto::v1::{ApprovalRequestInfo, ListApprovalsRequest, NameUse, StatusRequest};
 use prost::Message;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{error::InspectError, pages::all_pages};
@@ -25,6 +27,34 @@ pub struct OpenRequest {
     /// For an enrolment token, the grants and key policies that already have its name. `None` if the
     /// node has not told them: the caller is the requester, or the node is of version 0.3.
     pub name_uses: Option<Vec<NameUse>>,
+}
+
+/// An approval request, as scripts and the console get it.
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "OpenRequest"))]
+pub struct OpenRequestJson {
+    id: String,
+    requester: String,
+    account: String,
+    action: String,
+    resources: Vec<String>,
+    parameters: Vec<Pair>,
+    encryption_context: Vec<Pair>,
+    expires_ms: u64,
+    approved_by: Vec<String>,
+    needed: u32,
+    needs_second_person: bool,
+    requires_marks: bool,
+    name_uses: Option<Vec<NameUseJson>>,
+    name_uses_account: Option<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS), ts(rename = "NameUse"))]
+struct NameUseJson {
+    key_arn: String,
+    place: String,
+    detail: String,
 }
 
 /// The request `id`, or with an empty `id` all requests that the caller may see.
@@ -186,7 +216,7 @@ impl OpenRequest {
         for (label, pairs) in
             [("parameter", &statement.parameters), ("context", &statement.encryption_context)]
         {
-            for Pair { name, value } in pairs {
+            for audit::Pair { name, value } in pairs {
                 // An approver who could copy the fingerprint would not ask for it.
                 let is_to_confirm = label == "parameter" && name == PERSON_KEY;
                 let value = if is_to_confirm { "(compared with --fingerprint)" } else { value };
@@ -221,29 +251,35 @@ impl OpenRequest {
 
     /// The signed parts and the progress.
     pub fn to_json(&self) -> Value {
-        let Self { info, statement, name_uses } = self;
-        let name_use =
-            |it: &NameUse| json!({ "key_arn": it.key_arn, "place": it.place, "detail": it.detail });
-        let pairs = |pairs: &[Pair]| -> Value {
-            pairs.iter().map(|pair| json!({ "name": pair.name, "value": pair.value })).collect()
-        };
         let is_signed = |document: &&String| self.parameter_of(document).is_some();
-        json!({
-            "id": info.id,
-            "requester": statement.requester,
-            "account": self.account(),
-            "action": statement.action,
-            "resources": statement.resources,
-            "parameters": pairs(&statement.parameters),
-            "encryption_context": pairs(&statement.encryption_context),
-            "documents": info.documents.iter().filter(is_signed).collect::<Vec<_>>(),
-            "expires_ms": statement.expires_ms,
-            "approved_by": info.approved_by,
-            "needed": info.needed,
-            "needs_second_person": info.needs_second_person,
-            "requires_marks": info.requires_marks,
-            "name_uses": name_uses.as_ref().map(|uses| uses.iter().map(name_use).collect::<Value>()),
-            "name_uses_account": name_uses.as_ref().map(|_| &statement.account),
-        })
+        let mut json = json!(self.summarize());
+        json["documents"] = self.info.documents.iter().filter(is_signed).cloned().collect();
+        json
+    }
+
+    /// The typed form of [`Self::to_json`], without the documents.
+    pub fn summarize(&self) -> OpenRequestJson {
+        let Self { info, statement, name_uses } = self;
+        let name_use = |it: &NameUse| NameUseJson {
+            key_arn: it.key_arn.clone(),
+            place: it.place.clone(),
+            detail: it.detail.clone(),
+        };
+        OpenRequestJson {
+            id: info.id.clone(),
+            requester: statement.requester.clone(),
+            account: self.account(),
+            action: statement.action.clone(),
+            resources: statement.resources.clone(),
+            parameters: Pair::list(&statement.parameters),
+            encryption_context: Pair::list(&statement.encryption_context),
+            expires_ms: statement.expires_ms,
+            approved_by: info.approved_by.clone(),
+            needed: info.needed,
+            needs_second_person: info.needs_second_person,
+            requires_marks: info.requires_marks,
+            name_uses: name_uses.as_ref().map(|uses| uses.iter().map(name_use).collect()),
+            name_uses_account: name_uses.as_ref().map(|_| statement.account.clone()),
+        }
     }
 }

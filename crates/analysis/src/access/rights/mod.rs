@@ -37,6 +37,7 @@ const DELEGATIONS: [&str; 2] = ["CreateGrant", "PutKeyPolicy"];
 
 /// Everybody who can use a key now or after one call of their own, or can let others use the key.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Rights {
     /// The ARN.
     pub key: String,
@@ -56,6 +57,7 @@ pub struct Rights {
 
 /// A route of a principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Right {
     /// A name, `account/ID` for another account, or `oidc/ISSUER/SUBJECT` for a trust, possibly with
     /// a final `*`.

@@ -9,6 +9,7 @@ use crate::access::model::{Check, Key, Model};
 
 /// A principal's right to one action.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct ActionRight {
     /// As in policies, without `kms:`.
     pub action: &'static str,
@@ -21,6 +22,7 @@ pub struct ActionRight {
 /// Which requests for an action are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum Access {
     /// All.
     Allowed,

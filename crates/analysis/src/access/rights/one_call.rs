@@ -31,6 +31,7 @@ static NEW_POLICY: LazyLock<Arc<Policy>> = LazyLock::new(|| {
 
 /// A route that principals can open for themselves with one call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct ReachableRight {
     /// Named as in [`Right`](super::Right).
     pub principals: Vec<String>,
@@ -46,6 +47,7 @@ pub struct ReachableRight {
 
 /// A call, with the route that allows the call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct OwnCall {
     /// As in the audit log.
     pub action: &'static str,

@@ -3,8 +3,7 @@
 use conclave_client::EnrolmentToken;
 use conclave_inspect::enrolments::fetch_principals;
 use conclave_proto::v1::{CreateEnrolmentTokenRequest, RevokeCertificateRequest};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use crate::api::action::{Action, short_id};
 use crate::api::call::Call;
@@ -29,7 +28,25 @@ pub(in crate::api) struct RevokeRequest {
     reason: String,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct TokenFile {
+    file: String,
+    not_after_ms: u64,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Revocation {
+    revoked_serials: Vec<String>,
+    deleted_access_keys: Vec<String>,
+    older_access_keys: Vec<String>,
+    unconfirmed_nodes: Vec<String>,
+}
+
 impl Action for TokenRequest {
+    type Output = TokenFile;
+
     fn commands(&self) -> Vec<Command> {
         let command = Command::new("certificate token")
             .argument(&self.name)
@@ -44,7 +61,7 @@ impl Action for TokenRequest {
     }
 
     /// The result has the secret, which the page only hands to the browser's download.
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<TokenFile> {
         // Nothing may fail after the cluster has made the token, and has used up its approval.
         let domain = call.domain.id.ok_or_else(|| {
             CallError::not_done(
@@ -77,11 +94,13 @@ impl Action for TokenRequest {
             ca_pem: &ca_pem,
             credential_pem: &[created.chain_pem.as_str(), &created.key_pem].concat(),
         };
-        Ok(json!({ "file": token.to_text(), "not_after_ms": created.not_after_ms }))
+        Ok(TokenFile { file: token.to_text(), not_after_ms: created.not_after_ms })
     }
 }
 
 impl Action for RevokeRequest {
+    type Output = Revocation;
+
     fn commands(&self) -> Vec<Command> {
         let command = Command::new("certificate revoke")
             .argument(&self.serial)
@@ -94,15 +113,15 @@ impl Action for RevokeRequest {
         Some(format!("revoke {}", short_id(&self.serial)))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<Revocation> {
         let Self { name, serial, reason } = self;
         let request = RevokeCertificateRequest { name, serial, reason, ..Default::default() };
         let revoked = call.client().revoke_certificate(request).await?.value;
-        Ok(json!({
-            "revoked_serials": revoked.revoked_serials,
-            "deleted_access_keys": revoked.deleted_access_keys,
-            "older_access_keys": revoked.older_access_keys,
-            "unconfirmed_nodes": revoked.unconfirmed_nodes,
-        }))
+        Ok(Revocation {
+            revoked_serials: revoked.revoked_serials,
+            deleted_access_keys: revoked.deleted_access_keys,
+            older_access_keys: revoked.older_access_keys,
+            unconfirmed_nodes: revoked.unconfirmed_nodes,
+        })
     }
 }

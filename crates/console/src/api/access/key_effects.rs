@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::error::CallError;
 
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct KeyEffect {
     pub(super) arn: String,
     aliases: Vec<String>,

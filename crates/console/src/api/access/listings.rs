@@ -1,15 +1,16 @@
 //! Lists principals, roles, certificates and accounts, a page at a time.
 
-use conclave_analysis::account::account_json;
-use conclave_analysis::enrolments::Enrolment;
+use conclave_analysis::Pair;
+use conclave_analysis::account::AccountJson;
+use conclave_analysis::enrolments::{Enrolment, EnrolmentJson};
 use conclave_proto::v1::{
     CertificateInfo, ListAccountsRequest, ListCertificatesRequest, ListPrincipalsRequest,
     ListRolesRequest, PrincipalInfo,
 };
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::api::call::Call;
+use crate::api::output::Page;
 use crate::web::response::CallResult;
 
 #[derive(Default, Deserialize)]
@@ -18,81 +19,132 @@ pub(in crate::api) struct PageRequest {
     marker: String,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Role {
+    name: String,
+    description: String,
+    built_in: bool,
+    policies: Vec<String>,
+    trusted_subjects: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Principal {
+    name: String,
+    roles: Vec<String>,
+    temporary_roles: Vec<TemporaryRole>,
+    tags: Vec<Pair>,
+    has_mfa: bool,
+    access_keys: Vec<String>,
+    created_ms: u64,
+    /// The creator and the approvers of its token.
+    enrolled_by: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct TemporaryRole {
+    role: String,
+    until_ms: u64,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Certificate {
+    name: String,
+    kind: String,
+    serial: String,
+    state: String,
+    not_before_ms: u64,
+    not_after_ms: u64,
+    last_use_ms: u64,
+    token: Option<EnrolmentJson>,
+}
+
 pub(in crate::api) async fn principals(
     call: Call,
     PageRequest { marker }: PageRequest,
-) -> CallResult {
+) -> CallResult<Page<Principal>> {
     let request = ListPrincipalsRequest { limit: None, marker };
     let page = call.client().list_principals(request).await?.value;
-    let items = page.principals.iter().map(principal_json);
-    Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))
+    let items = page.principals.iter().map(Principal::from);
+    Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
-pub(in crate::api) async fn roles(call: Call, PageRequest { marker }: PageRequest) -> CallResult {
+pub(in crate::api) async fn roles(
+    call: Call,
+    PageRequest { marker }: PageRequest,
+) -> CallResult<Page<Role>> {
     let page = call.client().list_roles(ListRolesRequest { limit: None, marker }).await?.value;
     let items = page.roles.iter().map(|role| {
         let subjects = role.trusts.iter().map(|it| format!("oidc/{}/{}", it.issuer, it.subject));
-        json!({
-            "name": role.name,
-            "description": role.description,
-            "built_in": role.built_in,
-            "policies": role.policies.keys().collect::<Vec<_>>(),
-            "trusted_subjects": subjects.collect::<Value>(),
-        })
+        Role {
+            name: role.name.clone(),
+            description: role.description.clone(),
+            built_in: role.built_in,
+            policies: role.policies.keys().cloned().collect(),
+            trusted_subjects: subjects.collect(),
+        }
     });
-    Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))
+    Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
 pub(in crate::api) async fn certificates(
     call: Call,
     PageRequest { marker }: PageRequest,
-) -> CallResult {
+) -> CallResult<Page<Certificate>> {
     let request = ListCertificatesRequest { marker, ..Default::default() };
     let page = call.client().list_certificates(request).await?.value;
-    let items = page.certificates.iter().map(certificate_json);
-    Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))
+    let items = page.certificates.iter().map(Certificate::from);
+    Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
 pub(in crate::api) async fn accounts(
     call: Call,
     PageRequest { marker }: PageRequest,
-) -> CallResult {
+) -> CallResult<Page<AccountJson>> {
     let page = call
         .client()
         .list_accounts(ListAccountsRequest { limit: None, marker, ..Default::default() })
         .await?
         .value;
-    let items = page.accounts.iter().map(account_json);
-    Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))
+    let items = page.accounts.iter().map(AccountJson::from);
+    Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
-pub(super) fn principal_json(principal: &PrincipalInfo) -> Value {
-    let temporary = principal.temporary_roles.iter();
-    let temporary = temporary.map(|it| json!({ "role": it.role, "until_ms": it.until_ms }));
-    let tags = principal.tags.iter().map(|(name, value)| json!({ "name": name, "value": value }));
-    let enrolled_by =
-        principal.enrolment.iter().flat_map(|it| it.creator.iter().chain(&it.approvers));
-    json!({
-        "name": principal.name,
-        "roles": principal.roles,
-        "temporary_roles": temporary.collect::<Value>(),
-        "tags": tags.collect::<Value>(),
-        "has_mfa": principal.has_mfa,
-        "access_keys": principal.access_keys.iter().map(|it| &it.access_key_id).collect::<Vec<_>>(),
-        "created_ms": principal.created_ms,
-        "enrolled_by": enrolled_by.map(|it| &it.principal).collect::<Vec<_>>(),
-    })
+impl From<&PrincipalInfo> for Principal {
+    fn from(principal: &PrincipalInfo) -> Self {
+        let temporary = principal.temporary_roles.iter();
+        let temporary =
+            temporary.map(|it| TemporaryRole { role: it.role.clone(), until_ms: it.until_ms });
+        let enrolled_by =
+            principal.enrolment.iter().flat_map(|it| it.creator.iter().chain(&it.approvers));
+        Self {
+            name: principal.name.clone(),
+            roles: principal.roles.clone(),
+            temporary_roles: temporary.collect(),
+            tags: Pair::list(&principal.tags),
+            has_mfa: principal.has_mfa,
+            access_keys: principal.access_keys.iter().map(|it| it.access_key_id.clone()).collect(),
+            created_ms: principal.created_ms,
+            enrolled_by: enrolled_by.map(|it| it.principal.clone()).collect(),
+        }
+    }
 }
 
-pub(super) fn certificate_json(certificate: &CertificateInfo) -> Value {
-    json!({
-        "name": certificate.name,
-        "kind": certificate.kind,
-        "serial": certificate.serial,
-        "state": certificate.state,
-        "not_before_ms": certificate.not_before_ms,
-        "not_after_ms": certificate.not_after_ms,
-        "last_use_ms": certificate.last_use_ms,
-        "token": Enrolment::of_token(certificate).map(|token| token.to_json()),
-    })
+impl From<&CertificateInfo> for Certificate {
+    fn from(certificate: &CertificateInfo) -> Self {
+        Self {
+            name: certificate.name.clone(),
+            kind: certificate.kind.clone(),
+            serial: certificate.serial.clone(),
+            state: certificate.state.clone(),
+            not_before_ms: certificate.not_before_ms,
+            not_after_ms: certificate.not_after_ms,
+            last_use_ms: certificate.last_use_ms,
+            token: Enrolment::of_token(certificate).map(|token| token.summarize()),
+        }
+    }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use conclave_analysis::Pair;
 use conclave_analysis::text::canonical;
 use conclave_inspect::access::all_roles;
 use conclave_proto::v1::{DeleteRoleRequest, RemoveTrustRequest};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::api::{action::Action, call::Call};
 use crate::{command::Command, web::response::CallResult};
@@ -33,19 +33,24 @@ pub(in crate::api) struct DistrustRequest {
     claims: BTreeMap<String, String>,
 }
 
-pub(in crate::api) async fn policies(call: Call, request: PoliciesRequest) -> CallResult {
+pub(in crate::api) async fn policies(
+    call: Call,
+    request: PoliciesRequest,
+) -> CallResult<Vec<Pair>> {
     let mut found = Vec::new();
     for role in all_roles(call.client()).await? {
         if request.roles.contains(&role.name) {
             found.extend(role.policies.iter().map(|(policy, text)| {
-                json!({ "name": format!("{}/{policy}", role.name), "value": canonical(text) })
+                Pair::new(format!("{}/{policy}", role.name), canonical(text))
             }));
         }
     }
-    Ok(found.into())
+    Ok(found)
 }
 
 impl Action for DeleteRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         vec![Command::new("role delete").argument(&self.role)]
     }
@@ -54,13 +59,15 @@ impl Action for DeleteRequest {
         Some(format!("delete {}", self.role))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         call.client().delete_role(DeleteRoleRequest { name: self.role }).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }
 
 impl Action for DistrustRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         let command = Command::new("role distrust")
             .argument(&self.role)
@@ -74,10 +81,10 @@ impl Action for DistrustRequest {
         Some(format!("distrust {}", self.role))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let Self { role, issuer, subject, claims } = self;
         let request = RemoveTrustRequest { role, issuer, subject, claims };
         call.client().remove_trust(request).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! Chooses the keys of a service, creates its role, and tells how far the service has come.
 
+use conclave_analysis::Pair;
 use conclave_analysis::access::{
     Kinds, Manifest, SERVICE_POLICY_NAME, ServiceRights, is_key_arn, service_actions,
 };
@@ -14,12 +15,11 @@ use conclave_kms::KeyId;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{self, KeyMetadata};
 use conclave_proto::{CaState, CertificateState, Exception};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use super::key_effects::find_effects;
+use super::key_effects::{KeyEffect, find_effects};
 use super::principal::NameRequest;
-use super::steps::ServiceSteps;
+use super::steps::{ServiceSteps, Step};
 use crate::api::{action::Action, call::Call};
 use crate::{command::Command, error::CallError, web::response::CallResult};
 
@@ -50,38 +50,96 @@ pub(in crate::api) struct RoleRequest {
     rights: ServiceRights,
 }
 
-pub(in crate::api) async fn list(call: Call) -> CallResult {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Service {
+    name: String,
+    holders: Vec<String>,
+    trusts: Vec<Trust>,
+    actions: Option<Vec<String>>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct Trust {
+    issuer: String,
+    subject: String,
+    claims: Vec<Pair>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct KeyChoices {
+    items: Vec<KeyChoice>,
+    notes: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct KeyChoice {
+    arn: String,
+    aliases: Vec<String>,
+    tags: Vec<Pair>,
+    actions: Vec<&'static str>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct ServicePreview {
+    effects: Vec<KeyEffect>,
+    present_roles: Option<Vec<String>>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct ServiceDetails {
+    policies: Vec<String>,
+    can_enrol: bool,
+    holders: Vec<String>,
+    steps: Vec<Step>,
+    issuers: Vec<String>,
+    trusts: Vec<Trust>,
+    workload_step: Step,
+    effects: Option<Vec<KeyEffect>>,
+}
+
+pub(in crate::api) async fn list(call: Call) -> CallResult<Vec<Service>> {
     let principals = fetch_principals(call.client()).await?;
     let mut services = Vec::new();
     for role in all_roles(call.client()).await? {
         if role.policies.contains_key(SERVICE_POLICY_NAME) {
             let holders = principals.iter().filter(|it| it.roles.contains(&role.name));
-            services.push(json!({
-                "name": role.name,
-                "holders": holders.map(|it| &it.name).collect::<Vec<_>>(),
-                "trusts": role.trusts.iter().map(trust_json).collect::<Value>(),
-                "actions": ServiceRights::of_role(&role).map(|rights| rights.actions),
-            }));
+            services.push(Service {
+                name: role.name.clone(),
+                holders: holders.map(|it| it.name.clone()).collect(),
+                trusts: role.trusts.iter().map(Trust::from).collect(),
+                actions: ServiceRights::of_role(&role).map(|rights| rights.actions),
+            });
         }
     }
-    Ok(services.into())
+    Ok(services)
 }
 
 /// Finds keys by a part of their alias, or one key by its id or ARN.
 pub(in crate::api) async fn find_keys(
     call: Call,
     SearchRequest { search }: SearchRequest,
-) -> CallResult {
+) -> CallResult<KeyChoices> {
     let client = call.client();
-    let only = |key: Value| CallResult::Ok(json!({ "items": [key], "notes": [] }));
+    let only = |key: KeyChoice| CallResult::Ok(KeyChoices { items: vec![key], notes: Vec::new() });
     if is_key_arn(&search) {
         return only(match except(ACCESS_DENIED, describe_key(client, &search).await)? {
-            Some(key) => choice_json(&key),
-            None => json!({ "arn": search, "aliases": [], "tags": [], "actions": COMMON_ACTIONS }),
+            Some(key) => KeyChoice::from(&key),
+            None => KeyChoice {
+                arn: search,
+                aliases: Vec::new(),
+                tags: Vec::new(),
+                actions: COMMON_ACTIONS.to_vec(),
+            },
         });
     }
     if KeyId::parse(&search).is_some() {
-        return only(choice_json(&describe_key(client, &search).await?));
+        return only(KeyChoice::from(&describe_key(client, &search).await?));
     }
     let part = search.strip_prefix("alias/").unwrap_or(&search);
     let request = v1::SearchKeysRequest {
@@ -92,15 +150,15 @@ pub(in crate::api) async fn find_keys(
     let page = match search_keys(client, request).await {
         Err(InspectError::NotDone(_)) if part.is_empty() => {
             let note = "This node is too old to search keys. Enter a whole alias, id or ARN.";
-            return Ok(json!({ "items": [], "notes": [note] }));
+            return Ok(KeyChoices { items: Vec::new(), notes: vec![note.to_owned()] });
         }
         Err(InspectError::NotDone(_)) => {
-            return only(choice_json(&describe_key(client, &format!("alias/{part}")).await?));
+            return only(KeyChoice::from(&describe_key(client, &format!("alias/{part}")).await?));
         }
         result => result?,
     };
     let described = page.keys.iter().filter_map(|key| key.key_metadata.as_ref());
-    let items: Vec<_> = described.map(choice_json).collect();
+    let items: Vec<_> = described.map(KeyChoice::from).collect();
     let mut notes = describe_omissions(&page);
     // The keys that the person may not describe come last.
     if items.len() < page.keys.len() {
@@ -109,12 +167,15 @@ pub(in crate::api) async fn find_keys(
         let shown = items.len();
         notes.push(format!("These are {shown} of {} keys. Search to find the others.", page.total));
     }
-    Ok(json!({ "items": items, "notes": notes }))
+    Ok(KeyChoices { items, notes })
 }
 
 /// The effect of a role that does not exist yet. A role's name stays taken for ever, so this call
-/// refuses a name that is known to be unfit for a principal.
-pub(in crate::api) async fn preview(call: Call, request: RoleRequest) -> CallResult {
+/// refuses a name that is known to be unfit for a principal. `None` if the service exists.
+pub(in crate::api) async fn preview(
+    call: Call,
+    request: RoleRequest,
+) -> CallResult<Option<ServicePreview>> {
     request.check()?;
     let RoleRequest { name, rights } = request;
     let model = load(call.client(), Kinds::ALL, &Manifest::default()).await?;
@@ -125,7 +186,7 @@ pub(in crate::api) async fn preview(call: Call, request: RoleRequest) -> CallRes
     }
     if let Some(role) = model.role(&name) {
         if role.info().policies.contains_key(SERVICE_POLICY_NAME) {
-            return Ok(Value::Null);
+            return Ok(None);
         }
         return Err(CallError::not_done(format!("A role is named {name}. Choose another name.")));
     }
@@ -140,10 +201,13 @@ pub(in crate::api) async fn preview(call: Call, request: RoleRequest) -> CallRes
     }
     let present_roles = model.principals.get(&name).map(|it| it.roles.clone());
     let effects = find_effects(call.client(), model, &name, &rights).await?;
-    Ok(json!({ "effects": effects, "present_roles": present_roles }))
+    Ok(Some(ServicePreview { effects, present_roles }))
 }
 
-pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) -> CallResult {
+pub(in crate::api) async fn show(
+    call: Call,
+    NameRequest { name }: NameRequest,
+) -> CallResult<ServiceDetails> {
     let client = call.client();
     let model = load(client, Kinds::ALL, &Manifest::default()).await?;
     // The name goes into lines for a shell, where it must not become a flag.
@@ -156,7 +220,7 @@ pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) 
     let issuers = issuers.map(|reply| reply.value.issuers).unwrap_or_default();
     let can_enrol = ca.is_some_and(|reply| reply.value.is_in(CaState::Active));
     let enrols = model.principals.get(&name).map_or(can_enrol, |it| it.enrolment.is_some());
-    let trusts: Value = model.trusts.get(&name).into_iter().flatten().map(trust_json).collect();
+    let trusts = model.trusts.get(&name).into_iter().flatten().map(Trust::from).collect();
     let holds_role = |it: &&v1::PrincipalInfo| {
         it.roles.contains(&name) || it.temporary_roles.iter().any(|held| held.role == name)
     };
@@ -170,16 +234,16 @@ pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) 
     let trial_key = effects.iter().flatten().find(|it| it.allows_plain_encryption());
     let steps =
         ServiceSteps { name: &name, domain: &domain, trial_key: trial_key.map(|it| &*it.arn) };
-    Ok(json!({
-        "policies": role.policies.keys().collect::<Vec<_>>(),
-        "effects": effects,
-        "can_enrol": can_enrol,
-        "holders": holders,
-        "steps": if enrols { steps.with_token() } else { steps.with_offline_ca(&call.domain) },
-        "issuers": issuers.iter().map(|issuer| &issuer.name).collect::<Vec<_>>(),
-        "trusts": trusts,
-        "workload_step": steps.with_trust(),
-    }))
+    Ok(ServiceDetails {
+        policies: role.policies.keys().cloned().collect(),
+        can_enrol,
+        holders,
+        steps: if enrols { steps.with_token() } else { steps.with_offline_ca(&call.domain) },
+        issuers: issuers.iter().map(|issuer| issuer.name.clone()).collect(),
+        trusts,
+        workload_step: steps.with_trust(),
+        effects,
+    })
 }
 
 impl RoleRequest {
@@ -190,6 +254,8 @@ impl RoleRequest {
 }
 
 impl Action for RoleRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         // The command names the policy after its file.
         let file = format!("{SERVICE_POLICY_NAME}.json");
@@ -197,12 +263,12 @@ impl Action for RoleRequest {
         vec![command.document("policy", &file, &self.rights.to_policy())]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         self.check()?;
         let policies = [(SERVICE_POLICY_NAME.to_owned(), self.rights.to_policy())].into();
         let request = v1::CreateRoleRequest { name: self.name, policies, ..Default::default() };
         call.client().create_role(request).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }
 
@@ -212,17 +278,23 @@ fn if_available<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientEr
     Ok(except(Exception::UnsupportedOperation.name(), allowed)?.flatten())
 }
 
-fn choice_json(key: &KeyMetadata) -> Value {
-    let tags = key.tags.iter().map(|tag| json!({ "name": tag.tag_key, "value": tag.tag_value }));
-    json!({
-        "arn": key.arn,
-        "aliases": key.aliases,
-        "tags": tags.collect::<Value>(),
-        "actions": service_actions(key),
-    })
+impl From<&KeyMetadata> for KeyChoice {
+    fn from(key: &KeyMetadata) -> Self {
+        Self {
+            arn: key.arn.clone(),
+            aliases: key.aliases.clone(),
+            tags: Pair::list(&key.tags),
+            actions: service_actions(key),
+        }
+    }
 }
 
-fn trust_json(trust: &v1::TrustInfo) -> Value {
-    let claims = trust.claims.iter().map(|(name, value)| json!({ "name": name, "value": value }));
-    json!({ "issuer": trust.issuer, "subject": trust.subject, "claims": claims.collect::<Value>() })
+impl From<&v1::TrustInfo> for Trust {
+    fn from(trust: &v1::TrustInfo) -> Self {
+        Self {
+            issuer: trust.issuer.clone(),
+            subject: trust.subject.clone(),
+            claims: Pair::list(&trust.claims),
+        }
+    }
 }

@@ -19,7 +19,8 @@ const CERTIFICATE_DAYS: i64 = 365;
 
 /// Lines for one shell.
 #[derive(Serialize)]
-pub(super) struct Step {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Step {
     /// Who runs the lines, and where.
     label: &'static str,
     lines: String,
@@ -154,10 +155,10 @@ fn choose_certificate_days(domain: &Domain) -> i64 {
 }
 
 /// The commands for a trust that needs operator shares.
-pub(in crate::api) fn trust(call: &Call, request: &TrustRequest) -> CallResult {
+pub(in crate::api) fn trust(call: &Call, request: &TrustRequest) -> CallResult<Vec<Step>> {
     let command = request.to_command();
     let profile = &call.domain.name;
-    Ok(json!([
+    Ok(vec![
         Step {
             label: "As an operator, write the change to a file, and send it to the share holders",
             lines: command.clone().option("save-change", CHANGE_FILE).to_text(profile),
@@ -172,5 +173,5 @@ pub(in crate::api) fn trust(call: &Call, request: &TrustRequest) -> CallResult {
             label: "Collect their outputs in the file approvals, and add the trust",
             lines: command.option("approval", "approvals").to_text(profile),
         },
-    ]))
+    ])
 }

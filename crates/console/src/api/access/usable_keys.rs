@@ -3,13 +3,12 @@
 //! Each key costs three audited calls. So the first page examines the keys that the principal's
 //! roles name, and every page a fixed number of the others.
 
-use conclave_analysis::access::{Access, Kinds, Manifest, Model, is_key_arn, uses_of};
+use conclave_analysis::access::{Access, ActionRight, Kinds, Manifest, Model, is_key_arn, uses_of};
 use conclave_inspect::access::{load, load_key};
 use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, except};
 use conclave_proto::v1::{ListKeysRequest, PrincipalInfo};
 use futures::future::join_all;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use crate::api::call::Call;
 use crate::{error::CallError, web::response::CallResult};
@@ -25,10 +24,30 @@ pub(in crate::api) struct KeysRequest {
     marker: String,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct UsableKeys {
+    items: Vec<UsableKey>,
+    next: Option<String>,
+    examined: usize,
+    unread: usize,
+    further_named: usize,
+    is_listed: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct UsableKey {
+    arn: String,
+    aliases: Vec<String>,
+    state: String,
+    actions: Vec<ActionRight>,
+}
+
 pub(in crate::api) async fn list(
     call: Call,
     KeysRequest { name, marker }: KeysRequest,
-) -> CallResult {
+) -> CallResult<UsableKeys> {
     let client = call.client();
     let model = load(client, Kinds::ALL, &Manifest::default()).await?;
     let missing = || CallError::not_found(format!("No principal is named {name}."));
@@ -65,22 +84,22 @@ pub(in crate::api) async fn list(
         actions.retain(|right| right.access != Access::Blocked);
         if !actions.is_empty() {
             let found = key.metadata;
-            items.push(json!({
-                "arn": found.arn,
-                "aliases": found.aliases,
-                "state": found.key_state,
-                "actions": actions,
-            }));
+            items.push(UsableKey {
+                arn: found.arn,
+                aliases: found.aliases,
+                state: found.key_state,
+                actions,
+            });
         }
     }
-    Ok(json!({
-        "items": items,
-        "next": page.next_marker,
-        "examined": arns.len(),
-        "unread": unread,
-        "further_named": further_named,
-        "is_listed": is_listed,
-    }))
+    Ok(UsableKeys {
+        items,
+        next: page.next_marker,
+        examined: arns.len(),
+        unread,
+        further_named,
+        is_listed,
+    })
 }
 
 /// The keys whose whole ARN occurs in a policy of the principal's roles.

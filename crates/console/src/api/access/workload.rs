@@ -5,8 +5,8 @@ use conclave_analysis::account::CallerAccount;
 use conclave_kms::DomainInfo;
 use conclave_kms::identity::check_trust;
 use conclave_proto::v1;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::api::{action::Action, call::Call};
 use crate::command::{Command, quote};
@@ -35,8 +35,19 @@ pub(in crate::api) struct WorkloadRequest {
     image: String,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct WorkloadSetup {
+    rule: &'static str,
+    subject_prefix: Option<String>,
+    pod: Option<String>,
+}
+
 /// Who approves the trust, and for a service account of Kubernetes the lines that start a pod.
-pub(in crate::api) async fn prepare(call: Call, request: WorkloadRequest) -> CallResult {
+pub(in crate::api) async fn prepare(
+    call: Call,
+    request: WorkloadRequest,
+) -> CallResult<WorkloadSetup> {
     let client = call.client();
     let TrustRequest { issuer, subject, .. } = &request.trust;
     let issuers = client.list_issuers(v1::ListIssuersRequest {}).await?.value.issuers;
@@ -49,11 +60,11 @@ pub(in crate::api) async fn prepare(call: Call, request: WorkloadRequest) -> Cal
         find_trust_rule(issuer, &CallerAccount::of_identity(&identity), &identity.account, subject);
     let status = client.status(v1::StatusRequest { local_only: true }).await?.value;
     let domain = DomainInfo { name: status.domain, account: identity.account };
-    Ok(json!({
-        "rule": rule.name(),
-        "subject_prefix": issuer.trust_terms.as_ref().map(|terms| &terms.subject_prefix),
-        "pod": request.start_pod(&domain, &issuer.audience),
-    }))
+    Ok(WorkloadSetup {
+        rule: rule.name(),
+        subject_prefix: issuer.trust_terms.as_ref().map(|terms| terms.subject_prefix.clone()),
+        pod: request.start_pod(&domain, &issuer.audience),
+    })
 }
 
 impl WorkloadRequest {
@@ -118,6 +129,8 @@ impl TrustRequest {
 }
 
 impl Action for TrustRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         vec![self.to_command()]
     }
@@ -126,7 +139,7 @@ impl Action for TrustRequest {
         Some(format!("trust {}", self.role))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let Self { role, issuer, subject } = self;
         let trust = v1::TrustInfo {
             issuer,
@@ -138,6 +151,6 @@ impl Action for TrustRequest {
         call.client()
             .add_trust(v1::AddTrustRequest { role, trust: Some(trust), approvals: Vec::new() })
             .await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }

@@ -3,7 +3,6 @@
 use conclave_inspect::calls::describe_key;
 use conclave_proto::v1;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::names::{alias_name, parse_alias};
 use crate::api::action::{Action, short_id};
@@ -28,6 +27,8 @@ enum AliasAction {
 }
 
 impl Action for AliasRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         let alias = alias_name(&self.alias);
         vec![match self.change {
@@ -47,7 +48,7 @@ impl Action for AliasRequest {
         }
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let alias_name = parse_alias(&self.alias)?;
         let target_key_id = self.key;
         let client = call.client();
@@ -71,6 +72,6 @@ impl Action for AliasRequest {
                 client.delete_alias(v1::DeleteAliasRequest { alias_name }).await?;
             }
         }
-        Ok(Value::Null)
+        Ok(())
     }
 }

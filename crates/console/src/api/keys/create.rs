@@ -9,12 +9,11 @@ use conclave_inspect::calls::retry_throttled;
 use conclave_kms::params::RotationPeriod;
 use conclave_kms::{AwsEnum, KeySpec};
 use conclave_proto::v1;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use super::fields::{add_policy, client_for, parse_tags, warn_of_unknown_names};
 use super::names::parse_alias;
-use super::show::key_json;
+use super::show::Key;
 use crate::api::{action::Action, call::Call};
 use crate::{command::Command, error::CallError, web::response::CallResult};
 
@@ -34,7 +33,17 @@ pub(in crate::api) struct CreateRequest {
     request_id: Option<String>,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct CreatedKey {
+    #[serde(flatten)]
+    key: Key,
+    warnings: Vec<String>,
+}
+
 impl Action for CreateRequest {
+    type Output = CreatedKey;
+
     fn commands(&self) -> Vec<Command> {
         let command = Command::new("key create")
             .option_unless_empty("alias", &self.alias)
@@ -47,7 +56,7 @@ impl Action for CreateRequest {
         vec![add_policy(command, &self.policy)]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<CreatedKey> {
         // A call ends when the browser leaves, which must not happen between the two requests.
         let creation = tokio::spawn(self.create(call));
         creation.await.map_err(CallError::not_done)?
@@ -55,7 +64,7 @@ impl Action for CreateRequest {
 }
 
 impl CreateRequest {
-    async fn create(self, call: Call) -> CallResult {
+    async fn create(self, call: Call) -> CallResult<CreatedKey> {
         self.check_rotation()?;
         let request = v1::CreateKeyRequest {
             alias: if self.alias.is_empty() { String::new() } else { parse_alias(&self.alias)? },
@@ -79,9 +88,7 @@ impl CreateRequest {
                  Repeat it with “Set the rotation” on the key's page. The cause: {error}"
             ));
         }
-        let mut result = key_json(&key);
-        result["warnings"] = json!(warnings);
-        Ok(result)
+        Ok(CreatedKey { key: Key::from(&key), warnings })
     }
 
     /// Refuses a rotation that is sure to fail, while no key exists yet.

@@ -1,14 +1,13 @@
 //! Lists, creates and revokes the grants of a key.
 
-use std::collections::BTreeMap;
-
+use conclave_analysis::Pair;
 use conclave_proto::v1;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::fields::{client_for, parse_pair, warn_of_unknown_names};
 use crate::api::action::{Action, short_id};
 use crate::api::call::Call;
+use crate::api::output::Page;
 use crate::{command::Command, error::CallError, web::response::CallResult};
 
 const GRANTS_LISTED: i32 = 50;
@@ -50,7 +49,27 @@ pub(in crate::api) struct RevokeRequest {
     grant: String,
 }
 
-pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct CreatedGrant {
+    id: String,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct Grant {
+    id: String,
+    name: Option<String>,
+    grantee: String,
+    retiring: Option<String>,
+    operations: Vec<String>,
+    context: Vec<Pair>,
+    context_subset: Vec<Pair>,
+    created_ms: u64,
+}
+
+pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult<Page<Grant>> {
     let request = v1::ListGrantsRequest {
         key_id: request.key,
         limit: Some(GRANTS_LISTED),
@@ -58,11 +77,13 @@ pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult
         ..Default::default()
     };
     let page = call.client().list_grants(request).await?.value;
-    let items: Value = page.grants.into_iter().map(grant_json).collect();
-    Ok(json!({ "items": items, "next": page.next_marker }))
+    let items = page.grants.into_iter().map(Grant::from).collect();
+    Ok(Page { items, next: page.next_marker })
 }
 
 impl Action for GrantRequest {
+    type Output = CreatedGrant;
+
     fn commands(&self) -> Vec<Command> {
         let mut command = Command::new("grant create")
             .argument(&self.key)
@@ -76,7 +97,7 @@ impl Action for GrantRequest {
         vec![command]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<CreatedGrant> {
         if self.operations.is_empty() {
             return Err(CallError::invalid("Choose at least one operation."));
         }
@@ -94,7 +115,7 @@ impl Action for GrantRequest {
         let client = client_for(&call, self.request_id.as_deref())?;
         let created = client.create_grant(request).await?.value;
         let warnings = Vec::from_iter(warn_of_unknown_names(&created.unknown_names));
-        Ok(json!({ "id": created.grant_id, "warnings": warnings }))
+        Ok(CreatedGrant { id: created.grant_id, warnings })
     }
 }
 
@@ -120,6 +141,8 @@ impl ContextConstraint {
 }
 
 impl Action for RevokeRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         vec![Command::new("grant revoke").argument(&self.key).option("grant", &self.grant)]
     }
@@ -128,28 +151,26 @@ impl Action for RevokeRequest {
         Some(format!("revoke {}", short_id(&self.grant)))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let request =
             v1::RevokeGrantRequest { key_id: self.key, grant_id: self.grant, dry_run: false };
         call.client().revoke_grant(request).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }
 
-fn grant_json(grant: v1::GrantListEntry) -> Value {
-    let constraints = grant.constraints.unwrap_or_default();
-    json!({
-        "id": grant.grant_id,
-        "name": grant.name,
-        "grantee": grant.grantee_principal,
-        "retiring": grant.retiring_principal,
-        "operations": grant.operations,
-        "context": pairs_json(&constraints.encryption_context_equals),
-        "context_subset": pairs_json(&constraints.encryption_context_subset),
-        "created_ms": grant.creation_date_ms,
-    })
-}
-
-fn pairs_json(pairs: &BTreeMap<String, String>) -> Value {
-    pairs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect()
+impl From<v1::GrantListEntry> for Grant {
+    fn from(grant: v1::GrantListEntry) -> Self {
+        let constraints = grant.constraints.unwrap_or_default();
+        Self {
+            id: grant.grant_id,
+            name: grant.name,
+            grantee: grant.grantee_principal,
+            retiring: grant.retiring_principal,
+            operations: grant.operations,
+            context: Pair::list(&constraints.encryption_context_equals),
+            context_subset: Pair::list(&constraints.encryption_context_subset),
+            created_ms: grant.creation_date_ms,
+        }
+    }
 }

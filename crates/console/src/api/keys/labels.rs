@@ -2,7 +2,6 @@
 
 use conclave_proto::v1;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::fields::parse_tags;
 use crate::api::{action::Action, call::Call};
@@ -31,42 +30,48 @@ pub(in crate::api) struct DescriptionRequest {
 }
 
 impl Action for TagRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         vec![Command::new("key tag").argument(&self.key).options("tag", &self.tags)]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         if self.tags.is_empty() {
             return Err(CallError::invalid("Give at least one tag, as NAME=VALUE."));
         }
         let request = v1::TagResourceRequest { key_id: self.key, tags: parse_tags(&self.tags)? };
         call.client().tag_resource(request).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }
 
 impl Action for UntagRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         vec![Command::new("key untag").argument(&self.key).option("tag", &self.name)]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let request = v1::UntagResourceRequest { key_id: self.key, tag_keys: vec![self.name] };
         call.client().untag_resource(request).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }
 
 impl Action for DescriptionRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         let command = Command::new("key update-description").argument(&self.key);
         vec![command.option("description", &self.description)]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let request =
             v1::UpdateKeyDescriptionRequest { key_id: self.key, description: self.description };
         call.client().update_key_description(request).await?;
-        Ok(Value::Null)
+        Ok(())
     }
 }

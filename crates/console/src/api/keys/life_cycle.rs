@@ -2,7 +2,6 @@
 
 use conclave_proto::v1;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::api::action::{Action, short_id};
 use crate::api::call::Call;
@@ -39,6 +38,8 @@ pub(in crate::api) struct RotationRequest {
 }
 
 impl Action for ChangeRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         let days = self.days.unwrap_or(DELETION_DAYS).to_string();
         let command = match self.change {
@@ -62,7 +63,7 @@ impl Action for ChangeRequest {
         Some(format!("{verb} {}", short_id(&self.key)))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let key_id = self.key;
         let client = call.client();
         match self.change {
@@ -84,11 +85,13 @@ impl Action for ChangeRequest {
                 client.cancel_key_deletion(v1::CancelKeyDeletionRequest { key_id }).await?;
             }
         }
-        Ok(Value::Null)
+        Ok(())
     }
 }
 
 impl Action for RotationRequest {
+    type Output = ();
+
     fn commands(&self) -> Vec<Command> {
         let command = match self.days {
             Some(days) => Command::new("key rotation enable").option("days", &days.to_string()),
@@ -97,7 +100,7 @@ impl Action for RotationRequest {
         vec![command.argument(&self.key)]
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<()> {
         let key_id = self.key;
         if self.days.is_some() {
             let request =
@@ -106,6 +109,6 @@ impl Action for RotationRequest {
         } else {
             call.client().disable_key_rotation(v1::DisableKeyRotationRequest { key_id }).await?;
         }
-        Ok(Value::Null)
+        Ok(())
     }
 }

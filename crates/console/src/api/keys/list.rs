@@ -10,10 +10,9 @@ use conclave_inspect::InspectError;
 use conclave_inspect::calls::{NOT_FOUND, describe_key, describe_keys, except, search_keys};
 use conclave_proto::v1::{FoundKey, KeyMetadata, ListKeysRequest, SearchKeysRequest};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::names::{is_key_id, parse_alias};
-use super::show::key_json;
+use super::show::Key;
 use crate::api::call::Call;
 use crate::{command::quote, error::CallError, web::response::CallResult};
 
@@ -37,8 +36,9 @@ pub(in crate::api) struct ListRequest {
 }
 
 #[derive(Default, Serialize)]
-struct KeyPage {
-    items: Vec<Value>,
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct KeyPage {
+    items: Vec<ListedKey>,
     next: Option<String>,
     /// The matching keys of all pages, if known.
     total: Option<u32>,
@@ -47,11 +47,26 @@ struct KeyPage {
     command: Option<String>,
 }
 
-pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult {
+/// A key in a listing. The optional fields are absent unless SearchKeys has found the key.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct ListedKey {
+    #[serde(flatten)]
+    key: Key,
+    /// 0 for a key that was never used in this domain, and null if the person may not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    last_use_ms: Option<Option<u64>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    has_hidden_tags: Option<bool>,
+}
+
+pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult<KeyPage> {
     let client = call.client();
     let page = if is_key_id(&request.search) || request.search.starts_with("arn:") {
         KeyPage {
-            items: vec![key_json(&describe_key(client, &request.search).await?)],
+            items: vec![ListedKey::from(&describe_key(client, &request.search).await?)],
             notes: vec!["A whole id finds its key, whatever the filters say.".to_owned()],
             ..KeyPage::default()
         }
@@ -65,7 +80,7 @@ pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult
             result => result?,
         }
     };
-    Ok(json!(page))
+    Ok(page)
 }
 
 async fn search(call: &Call, request: &ListRequest) -> Result<KeyPage, InspectError> {
@@ -91,7 +106,7 @@ async fn search(call: &Call, request: &ListRequest) -> Result<KeyPage, InspectEr
         page.total = Some(found.total);
         page.command = Some(write_command(&query, &call.domain.name));
     }
-    page.items = found.keys.into_iter().map(found_json).collect();
+    page.items = found.keys.into_iter().map(ListedKey::from).collect();
     page.next = found.next_marker;
     Ok(page)
 }
@@ -125,7 +140,7 @@ async fn list_plainly(
     };
     let note = "A node is too old to sort, count and search keys. Until the upgrade is finished, \
         keys come in the order of their ids, and a search needs a whole alias or id.";
-    let items = keys.iter().map(key_json).collect();
+    let items = keys.iter().map(ListedKey::from).collect();
     Ok(KeyPage { items, next, notes: vec![note.to_owned()], ..KeyPage::default() })
 }
 
@@ -158,13 +173,23 @@ fn write_command(query: &KeyQuery, profile: &str) -> String {
 }
 
 /// A key that the person may not describe has only its id, as in `conclave key list`.
-fn found_json(found: FoundKey) -> Value {
-    let is_use_known = found.key_metadata.is_some() && !found.last_use_hidden;
-    let bare = || KeyMetadata { key_id: found.key_id, arn: found.key_arn, ..Default::default() };
-    let mut json = key_json(&found.key_metadata.unwrap_or_else(bare));
-    json["last_use_ms"] = json!(is_use_known.then_some(found.last_use_ms.unwrap_or_default()));
-    json["has_hidden_tags"] = json!(found.tags_hidden);
-    json
+impl From<FoundKey> for ListedKey {
+    fn from(found: FoundKey) -> Self {
+        let is_use_known = found.key_metadata.is_some() && !found.last_use_hidden;
+        let bare =
+            || KeyMetadata { key_id: found.key_id, arn: found.key_arn, ..Default::default() };
+        Self {
+            key: Key::from(&found.key_metadata.unwrap_or_else(bare)),
+            last_use_ms: Some(is_use_known.then_some(found.last_use_ms.unwrap_or_default())),
+            has_hidden_tags: Some(found.tags_hidden),
+        }
+    }
+}
+
+impl From<&KeyMetadata> for ListedKey {
+    fn from(key: &KeyMetadata) -> Self {
+        Self { key: Key::from(key), last_use_ms: None, has_hidden_tags: None }
+    }
 }
 
 fn mentions(key: &KeyMetadata, lower: &str) -> bool {

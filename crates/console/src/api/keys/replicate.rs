@@ -3,8 +3,7 @@
 use conclave_analysis::Copies;
 use conclave_inspect::InspectError;
 use conclave_proto::v1;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use super::fields::{add_policy, client_for, parse_tags};
 use crate::api::action::{Action, short_id};
@@ -25,7 +24,16 @@ pub(in crate::api) struct ReplicateRequest {
     request_id: Option<String>,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct CreatedReplica {
+    state: String,
+    warnings: Vec<String>,
+}
+
 impl Action for ReplicateRequest {
+    type Output = CreatedReplica;
+
     fn commands(&self) -> Vec<Command> {
         let command = Command::new("key replicate")
             .argument(&self.key)
@@ -39,7 +47,7 @@ impl Action for ReplicateRequest {
         Some(format!("replicate {}", short_id(&self.key)))
     }
 
-    async fn perform(self, call: Call) -> CallResult {
+    async fn perform(self, call: Call) -> CallResult<CreatedReplica> {
         let request = v1::ReplicateKeyRequest {
             key_id: self.key,
             replica_region: self.to,
@@ -52,6 +60,6 @@ impl Action for ReplicateRequest {
         let replica = client.replicate_key(request).await?.value.replica_key_metadata;
         let replica = replica.ok_or(InspectError::Protocol("the replica is missing"))?;
         let warnings = Copies::of(&replica).map(Copies::notes).unwrap_or_default();
-        Ok(json!({ "state": replica.key_state, "warnings": warnings }))
+        Ok(CreatedReplica { state: replica.key_state, warnings })
     }
 }
