@@ -3,21 +3,69 @@
 //! Names, tags and policies come from other people, so no value may become a command or a flag, or
 //! look different from what the shell will read.
 
+use conclave_platform::Shell;
+
+use crate::powershell;
+
+/// Where a person will paste a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Prompt<'a> {
+    pub(crate) shell: Shell,
+    /// Empty without profiles.
+    pub(crate) profile: &'a str,
+}
+
+impl Prompt<'_> {
+    /// A call of `conclave` with exactly these arguments.
+    pub(crate) fn write_call(self, words: &[String]) -> String {
+        match self.shell {
+            Shell::Posix => {
+                let quote_value = |word: &String| match word.split_once('=') {
+                    Some((flag, value)) if flag.starts_with("--") => {
+                        format!("{}={}", quote(flag), quote(value))
+                    }
+                    _ => quote(word),
+                };
+                format!("conclave {}", words.iter().map(quote_value).collect::<Vec<_>>().join(" "))
+            }
+            Shell::PowerShell => powershell::write_call(words),
+        }
+    }
+
+    /// A line that saves the document.
+    fn write_document(self, Document { file, text }: &Document) -> String {
+        if self.shell == Shell::PowerShell {
+            return powershell::write_file(file, text);
+        }
+        // A line break keeps its meaning between quotes, and a policy is easier to read with it.
+        let text = match text.split('\n').all(is_visible) {
+            true => Shell::Posix.quote_literally(text),
+            false => quote(text),
+        };
+        format!("printf %s {text} > {}", quote(file))
+    }
+}
+
+/// A file that a command reads.
+#[derive(Clone)]
+struct Document {
+    file: String,
+    text: String,
+}
+
 /// One call of `conclave`.
 #[derive(Clone)]
 pub(crate) struct Command {
     subcommand: &'static str,
     arguments: Vec<String>,
-    /// Quoted for the shell.
     options: Vec<String>,
-    /// Shell text that comes before `conclave`, and provides its documents.
-    preparation: String,
+    documents: Vec<Document>,
 }
 
 impl Command {
     /// `subcommand` is a text such as `key policy put`.
     pub(crate) fn new(subcommand: &'static str) -> Self {
-        Self { subcommand, arguments: Vec::new(), options: Vec::new(), preparation: String::new() }
+        Self { subcommand, arguments: Vec::new(), options: Vec::new(), documents: Vec::new() }
     }
 
     pub(crate) fn argument(mut self, value: &str) -> Self {
@@ -27,8 +75,10 @@ impl Command {
 
     /// Adds `--name value`.
     pub(crate) fn option(mut self, name: &'static str, value: &str) -> Self {
-        let separator = if value.starts_with('-') { '=' } else { ' ' };
-        self.options.push(format!("--{name}{separator}{}", quote(value)));
+        match value.starts_with('-') {
+            true => self.options.push(format!("--{name}={value}")),
+            false => self.options.extend([format!("--{name}"), value.to_owned()]),
+        }
         self
     }
 
@@ -52,34 +102,28 @@ impl Command {
 
     /// Adds `--name file`, and a line before the command that writes `text` to that file.
     pub(crate) fn document(mut self, name: &'static str, file: &str, text: &str) -> Self {
-        // A line break keeps its meaning between quotes, and a policy is easier to read with it.
-        let lines: Vec<_> = text.split('\n').collect();
-        let text = match lines.iter().all(|line| is_visible(line)) {
-            true => quote_literally(text),
-            false => quote(text),
-        };
-        self.preparation += &format!("printf %s {text} > {}\n", quote(file));
+        self.documents.push(Document { file: file.to_owned(), text: text.to_owned() });
         self.option(name, file)
     }
 
-    /// The text for a shell. `profile` is empty without profiles.
-    pub(crate) fn to_text(&self, profile: &str) -> String {
-        let Self { subcommand, arguments, options, preparation } =
-            self.clone().option_unless_empty("profile", profile);
-        let mut words = vec![format!("{preparation}conclave {subcommand}")];
-        let quoted = arguments.iter().map(|argument| quote(argument));
+    pub(crate) fn to_text(&self, prompt: Prompt<'_>) -> String {
+        let Self { subcommand, arguments, options, documents } =
+            self.clone().option_unless_empty("profile", prompt.profile);
+        let mut words: Vec<_> = subcommand.split(' ').map(str::to_owned).collect();
         if arguments.iter().any(|argument| argument.starts_with('-')) {
-            words.extend(options.into_iter().chain(["--".to_owned()]).chain(quoted));
+            words.extend(options.into_iter().chain(["--".to_owned()]).chain(arguments));
         } else {
-            words.extend(quoted.chain(options));
+            words.extend(arguments.into_iter().chain(options));
         }
-        words.join(" ")
+        let mut lines: Vec<_> = documents.iter().map(|it| prompt.write_document(it)).collect();
+        lines.push(prompt.write_call(&words));
+        lines.join("\n")
     }
 }
 
 /// The commands, each on its own line.
-pub(crate) fn script(commands: &[Command], profile: &str) -> String {
-    commands.iter().map(|command| command.to_text(profile)).collect::<Vec<_>>().join("\n")
+pub(crate) fn script(commands: &[Command], prompt: Prompt<'_>) -> String {
+    commands.iter().map(|command| command.to_text(prompt)).collect::<Vec<_>>().join("\n")
 }
 
 /// Makes one word of `text`. Characters that a page cannot show faithfully become the escapes of
@@ -91,7 +135,7 @@ pub(crate) fn quote(text: &str) -> String {
         return text.to_owned();
     }
     if is_visible(text) {
-        return quote_literally(text);
+        return Shell::Posix.quote_literally(text);
     }
     let escape = |byte: u8| match byte {
         // A shell without this syntax ends the word at any quote, even an escaped one.
@@ -99,10 +143,6 @@ pub(crate) fn quote(text: &str) -> String {
         _ => format!("\\x{byte:02x}"),
     };
     format!("$'{}'", text.bytes().map(escape).collect::<String>())
-}
-
-fn quote_literally(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 fn is_visible(text: &str) -> bool {
@@ -113,7 +153,15 @@ fn is_visible(text: &str) -> bool {
 mod tests {
     use super::*;
 
-    const AWKWARD: [&str; 12] = [
+    const BASH: Prompt<'_> = Prompt { shell: Shell::Posix, profile: "" };
+    const POWERSHELL: Prompt<'_> = Prompt { shell: Shell::PowerShell, profile: "" };
+    const AWKWARD: [&str; 18] = [
+        "a --flag b",
+        "it’s",
+        "@a,b",
+        "007",
+        "^🔑",
+        "*",
         "",
         "two words",
         "it's",
@@ -130,7 +178,7 @@ mod tests {
 
     /// The words that bash passes to `conclave`.
     fn read_with_bash(command: &Command) -> Vec<String> {
-        let script = format!("conclave() {{ printf '%s\\0' \"$@\"; }}\n{}", command.to_text(""));
+        let script = format!("conclave() {{ printf '%s\\0' \"$@\"; }}\n{}", command.to_text(BASH));
         let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
         let printed = String::from_utf8(output.stdout).unwrap();
         printed.split_terminator('\0').map(str::to_owned).collect()
@@ -140,20 +188,54 @@ mod tests {
     fn a_shell_reads_every_value_as_it_was_given() {
         let command = AWKWARD.into_iter().fold(Command::new("tag"), Command::argument);
         assert_eq!(read_with_bash(&command)[1..], AWKWARD);
-        assert!(is_visible(&command.to_text("")), "{}", command.to_text(""));
+        assert!(is_visible(&command.to_text(BASH)), "{}", command.to_text(BASH));
+    }
+
+    #[test]
+    fn cmd_finds_no_command_variable_or_flag_in_a_value() {
+        for value in AWKWARD {
+            let word = powershell::quote(value);
+            let inner = word.trim_start_matches("\"$(").trim_end_matches(")\"");
+            assert!(is_visible(inner) && !inner.contains(" -"), "{word}");
+            assert!(!inner.contains(['&', '|', '<', '>', '^', '%', '!', '"']), "{word}");
+        }
+    }
+
+    /// `scripts/platforms/check windows` installs PowerShell, and runs this test.
+    #[test]
+    #[ignore = "needs PowerShell"]
+    fn powershell_reads_every_value_as_it_was_given() {
+        let dir = tempfile::tempdir().unwrap();
+        let command = AWKWARD.into_iter().fold(Command::new(r"%s\0"), Command::argument);
+        let command = command.argument("-a.b").document("in", "file", &AWKWARD.concat());
+        let script = format!("Set-Alias conclave printf\n{}", command.to_text(POWERSHELL));
+        let mut shell = std::process::Command::new("pwsh");
+        let output =
+            shell.current_dir(&dir).args(["-NoProfile", "-Command", &script]).output().unwrap();
+        let words: Vec<_> =
+            str::from_utf8(&output.stdout).unwrap().split_terminator('\0').collect();
+        assert_eq!(
+            words,
+            [&["--in", "file", "--"], &AWKWARD[..], &["-a.b"]].concat(),
+            "{output:?}"
+        );
+        assert_eq!(std::fs::read_to_string(dir.path().join("file")).unwrap(), AWKWARD.concat());
     }
 
     #[test]
     fn no_value_becomes_a_flag() {
         let command = Command::new("key tag").argument("--help").option("tag", "-a=b");
-        assert_eq!(command.to_text("eu"), "conclave key tag --tag=-a=b --profile eu -- --help");
+        assert_eq!(
+            command.to_text(Prompt { profile: "eu", ..BASH }),
+            "conclave key tag --tag=-a=b --profile eu -- --help"
+        );
     }
 
     #[test]
     fn a_document_keeps_its_lines() {
         let command = Command::new("put").document("in", "policy.json", "{\n  \"it's\": 1\n}");
         assert_eq!(
-            command.to_text(""),
+            command.to_text(BASH),
             "printf %s '{\n  \"it'\\''s\": 1\n}' > policy.json\nconclave put --in policy.json"
         );
     }

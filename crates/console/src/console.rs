@@ -6,6 +6,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use conclave_input::time::now_ms;
+use conclave_platform::Shell;
 use futures::FutureExt;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use hyper::body::Body;
@@ -122,7 +123,10 @@ impl Console {
         }
         let name = path.strip_prefix("/api/").ok_or_else(no_such_path)?;
         let domain = single_header(&head.headers, "conclave-domain").unwrap_or_default();
-        api::respond(session, domain, name, &body::read(content, CALL_BYTES_MAX).await?).await
+        let browser = single_header(&head.headers, "user-agent").unwrap_or_default();
+        let shell = if browser.contains("Windows") { Shell::PowerShell } else { Shell::Posix };
+        api::respond(session, domain, shell, name, &body::read(content, CALL_BYTES_MAX).await?)
+            .await
     }
 
     fn authenticate(&self, headers: &HeaderMap) -> Result<Arc<Session>, CallError> {

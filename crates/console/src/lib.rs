@@ -18,6 +18,7 @@ mod console;
 mod domain;
 mod drill;
 mod error;
+mod powershell;
 mod sign_in;
 mod web;
 

@@ -153,7 +153,7 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult<EntryPa
     if let Some(scope) = &scope {
         scope.limit(&mut request);
     }
-    let command = filters.command(scope.is_some()).to_text(&call.domain.name);
+    let command = filters.command(scope.is_some()).to_text(call.prompt());
     let mut notes = Vec::from_iter(scope.and_then(|scope| scope.note));
     let mut search = Search::start(&call.client().into(), request.clone()).await?;
     let mut items = Vec::new();

@@ -6,8 +6,10 @@ use conclave_client::Client;
 use conclave_input::time::now_ms;
 use conclave_input::time::{Direction, Precision, Time, Timestamp, parse_time};
 use conclave_pki::TlsMaterial;
+use conclave_platform::Shell;
 use tokio::sync::watch;
 
+use crate::command::Prompt;
 use crate::domain::{CertificateAccess, Domain};
 use crate::error::CallError;
 use crate::sign_in::Session;
@@ -18,6 +20,8 @@ pub(super) struct Call {
     pub(super) domain: Domain,
     /// The person, as the audit log names them. Empty until a profile's files are usable.
     pub(super) principal: String,
+    /// The usual shell of the browser's system.
+    shell: Shell,
     progress: watch::Sender<Progress>,
 }
 
@@ -26,6 +30,7 @@ impl Call {
     pub(super) fn new(
         session: &Session,
         domain: &str,
+        shell: Shell,
     ) -> Result<(Self, watch::Receiver<Progress>), CallError> {
         let found = session.domains.iter().find(|it| domain.is_empty() || it.name == domain);
         let missing = || CallError::not_found(format!("The console has no profile {domain:?}."));
@@ -39,7 +44,11 @@ impl Call {
             }
             None => session.principal.clone(),
         };
-        Ok((Self { domain, principal, progress }, reports))
+        Ok((Self { domain, principal, shell, progress }, reports))
+    }
+
+    pub(super) fn prompt(&self) -> Prompt<'_> {
+        Prompt { shell: self.shell, profile: &self.domain.name }
     }
 
     pub(super) fn client(&self) -> &Client {

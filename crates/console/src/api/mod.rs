@@ -26,6 +26,7 @@ use std::sync::{Arc, LazyLock};
 use conclave_analysis::table::csv_field;
 use conclave_kms::access::BuiltInRole;
 use conclave_pki::PrincipalName;
+use conclave_platform::Shell;
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 
@@ -105,10 +106,11 @@ struct SessionJson {
 pub(crate) async fn respond(
     session: Arc<Session>,
     domain: &str,
+    shell: Shell,
     name: &str,
     body: &[u8],
 ) -> Result<Response, CallError> {
-    let (call, progress) = Call::new(&session, domain)?;
+    let (call, progress) = Call::new(&session, domain, shell)?;
     let running = match READS.iter().find(|read| read.name == name) {
         Some(read) => read.start(&session, call, body)?,
         None => Row::find(name)?.perform(call, parse(body)?).boxed(),

@@ -210,12 +210,12 @@ pub(super) fn node_commands(
     NodeRequest { name, api }: &NodeRequest,
 ) -> CallResult<NodeCommands> {
     let text = |subcommand, argument: &str| {
-        Command::new(subcommand).argument(argument).to_text(&call.domain.name)
+        Command::new(subcommand).argument(argument).to_text(call.prompt())
     };
     let endpoint = format!("https://{}", if api.is_empty() { "HOST:PORT" } else { api });
     let seal = Command::new("operator seal").option("endpoints", &endpoint);
     Ok(NodeCommands {
-        seal: seal.to_text(&call.domain.name),
+        seal: seal.to_text(call.prompt()),
         drain: text("node drain", name),
         undrain: text("node undrain", name),
         replace: text("node replace", &format!("{name}=HOST:PORT")),

@@ -137,7 +137,7 @@ pub(super) fn list(call: &Call) -> BTreeMap<&'static str, bool> {
 /// The equivalent of an action on the command line. Makes no call to the cluster.
 pub(super) fn command(call: &Call, request: CommandRequest) -> CallResult<String> {
     let action = (Row::find(&request.action)?.parse)(request.parameters)?;
-    Ok(script(&action.commands, &call.domain.name))
+    Ok(script(&action.commands, call.prompt()))
 }
 
 #[cfg(test)]

@@ -157,11 +157,10 @@ fn choose_certificate_days(domain: &Domain) -> i64 {
 /// The commands for a trust that needs operator shares.
 pub(in crate::api) fn trust(call: &Call, request: &TrustRequest) -> CallResult<Vec<Step>> {
     let command = request.to_command();
-    let profile = &call.domain.name;
     Ok(vec![
         Step {
             label: "As an operator, write the change to a file, and send it to the share holders",
-            lines: command.clone().option("save-change", CHANGE_FILE).to_text(profile),
+            lines: command.clone().option("save-change", CHANGE_FILE).to_text(call.prompt()),
         },
         Step {
             label: "Each share holder reads and signs the change, and sends the output back",
@@ -171,7 +170,7 @@ pub(in crate::api) fn trust(call: &Call, request: &TrustRequest) -> CallResult<V
         },
         Step {
             label: "Collect their outputs in the file approvals, and add the trust",
-            lines: command.option("approval", "approvals").to_text(profile),
+            lines: command.option("approval", "approvals").to_text(call.prompt()),
         },
     ])
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::names::{is_key_id, parse_alias};
 use super::show::Key;
 use crate::api::call::Call;
-use crate::{command::quote, error::CallError, web::response::CallResult};
+use crate::{command::Prompt, error::CallError, web::response::CallResult};
 
 const KEYS_LISTED: i32 = 25;
 /// The nodes do not search descriptions, so a page of such a search examines this many keys.
@@ -104,7 +104,7 @@ async fn search(call: &Call, request: &ListRequest) -> Result<KeyPage, InspectEr
         found.keys.retain(|key| key.key_metadata.as_ref().is_some_and(|it| mentions(it, &lower)));
     } else {
         page.total = Some(found.total);
-        page.command = Some(write_command(&query, &call.domain.name));
+        page.command = Some(write_command(&query, call.prompt()));
     }
     page.items = found.keys.into_iter().map(ListedKey::from).collect();
     page.next = found.next_marker;
@@ -164,12 +164,10 @@ impl ListRequest {
     }
 }
 
-/// `profile` is empty without profiles.
-fn write_command(query: &KeyQuery, profile: &str) -> String {
-    let words: Vec<_> = query.command_words().iter().map(|word| quote(word)).collect();
-    let profile =
-        if profile.is_empty() { String::new() } else { format!(" --profile={}", quote(profile)) };
-    format!("conclave {}{profile}", words.join(" "))
+fn write_command(query: &KeyQuery, prompt: Prompt<'_>) -> String {
+    let mut words = query.command_words();
+    words.extend((!prompt.profile.is_empty()).then(|| format!("--profile={}", prompt.profile)));
+    prompt.write_call(&words)
 }
 
 /// A key that the person may not describe has only its id, as in `conclave key list`.
