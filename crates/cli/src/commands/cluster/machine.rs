@@ -1,4 +1,4 @@
-//! The machine of a node: the folder of the configuration, and the user of the service.
+//! The machine of a node: the directory of the configuration, and the user of the service.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -16,10 +16,11 @@ use crate::{error::CliError, files, output::printable};
 
 /// The service must reach its files under any umask of the caller.
 const FOLDER_MODE: u32 = 0o755;
+const FILE_MODE: u32 = 0o644;
 
 #[derive(Debug, Args)]
 pub(super) struct MachineArgs {
-    /// The folder of the node's configuration, key and certificates.
+    /// The directory of the node's configuration, key and certificates.
     #[arg(long, default_value = "/etc/conclave")]
     dir: PathBuf,
     /// The user who runs the node.
@@ -35,7 +36,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Finds the user, and creates the folder of the configuration if necessary.
+    /// Finds the user, and creates the directory of the configuration if necessary.
     pub(super) fn open(MachineArgs { dir, user }: &MachineArgs) -> Result<Self, CliError> {
         let (uid, gid) = (look_up("-u", user)?, look_up("-g", user)?);
         if !geteuid().is_root() && geteuid().as_raw() != uid {
@@ -59,7 +60,7 @@ impl Machine {
         lchown(path, Some(self.uid), Some(self.gid)).map_err(failed("change the owner of", path))
     }
 
-    /// Creates a folder that only the node's user can open. An existing folder stays as it is.
+    /// Creates a directory that only the node's user can open. An existing directory stays as it is.
     pub(super) fn provide_dir(&self, path: &Path) -> Result<(), CliError> {
         if path.symlink_metadata().is_ok() {
             return Ok(());
@@ -69,12 +70,12 @@ impl Machine {
         self.hand_over(path)
     }
 
-    /// Writes a temporary file into the folder, readable for every user.
+    /// Writes a temporary file into the directory, readable for every user.
     pub(super) fn stage(&self, text: &str) -> Result<NamedTempFile, CliError> {
         let write = || -> io::Result<NamedTempFile> {
             let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(&self.dir)?;
             file.write_all(text.as_bytes())?;
-            file.as_file().set_permissions(Permissions::from_mode(files::PUBLIC))?;
+            file.as_file().set_permissions(Permissions::from_mode(FILE_MODE))?;
             file.as_file().sync_all()?;
             Ok(file)
         };
@@ -104,7 +105,7 @@ impl Machine {
     /// Runs `conclave server --check` as the node's user, because root can read files that the node
     /// cannot read. Returns the warnings.
     pub(super) fn check_config(&self, config: &Path) -> Result<Vec<String>, CliError> {
-        // The user may lack access to the folder of this program.
+        // The user may lack access to the directory of this program.
         let mut command = Command::new("/proc/self/exe");
         command.args(["--output", "json", "server", "--check", "--config"]).arg(config);
         if geteuid().as_raw() != self.uid {
