@@ -55,6 +55,9 @@ impl JournalProbe {
             }
         }
         let detail = match first_error {
+            Some(error) if error.name() == Exception::NotFound.name() => Some(format!(
+                "{counts}; NOT TESTED, because the newest keys belong to another account, or are deleted. Create a key, and repeat the drill"
+            )),
             Some(error) => Some(format!(
                 "{counts}; NOT TESTED, because the live cluster refuses the newest keys: {error}"
             )),
