@@ -132,7 +132,7 @@ class Check:
         )
         self.refused("kms:Decript", self.migrate(corrects=False))
         self.refused("is never changed", self.migrate(shares_out="n1/../old/shares"))
-        self.refused("a folder of their own", [*self.migrate(shares_out="outdated-shares"), "--dry-run"])
+        self.refused("a directory of their own", [*self.migrate(shares_out="outdated-shares"), "--dry-run"])
         self.refused("does not exist", [*self.migrate(old_audit_out="absent/whole.jsonl"), "--dry-run"])
         nobody = {"AWS": "arn:aws:iam::111122223333:user/nobody"}
         statement = {"Effect": "Allow", "Principal": nobody, "Action": "kms:*", "Resource": "*"}

@@ -6,7 +6,7 @@ use conclave_pki::domain::DomainId;
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum BackupError {
-    #[error("{0} is neither a folder nor a URL of the form s3://BUCKET/PREFIX")]
+    #[error("{0} is neither a directory nor a URL of the form s3://BUCKET/PREFIX")]
     InvalidLocation(String),
     #[error(
         "no credentials for {0}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \

@@ -206,7 +206,7 @@ pub(crate) enum Command {
     /// Check policies, and simulate, explain and replay decisions.
     #[command(subcommand)]
     Policy(commands::access::policy::PolicyCommand),
-    /// Make roles, principals, keys and access settings match a folder of files.
+    /// Make roles, principals, keys and access settings match a directory of files.
     ///
     /// Prints a plan and asks before the first change. Never deletes a key.
     Apply(commands::access::apply::ApplyArgs),
@@ -304,7 +304,7 @@ mod tests {
             ("re-encrypt --to k --context a=1", "no encryption context"),
             ("grant list k --grantee=", "counts as absent"),
             ("backup create --to s3://bucket/a", ""),
-            ("backup create --to s3:/bucket/a", "a folder on this machine"),
+            ("backup create --to s3:/bucket/a", "a directory on this machine"),
             ("pki issue node n --dir d --host 0.0.0.0", "no other machine can dial"),
             ("node remove n", ""),
             ("node remove n --compromised --shares-out d --shares 2-of-3", ""),

@@ -135,7 +135,7 @@ fn warn_of_values(line: &CommandLine, warnings: &mut Vec<String>) {
                 "has the same key twice, so one person gets several shares"
             }
             ("backup create", "to") if looks_remote && !value.contains("://") => {
-                "names a folder on this machine, not a remote store; write s3://BUCKET/PREFIX"
+                "names a directory on this machine, not a remote store; write s3://BUCKET/PREFIX"
             }
             ("pki issue", "host") if value.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => {
                 "names an address that no other machine can dial, and covers no other address"

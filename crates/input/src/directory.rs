@@ -49,11 +49,11 @@ impl Search<'_> {
         if self.ancestors.contains(&id) {
             return Err(InputError::LinkLoop { path: dir.to_owned() });
         }
-        self.check(self.ancestors.len(), FOLDER_DEPTH_MAX, "levels of subfolders")?;
+        self.check(self.ancestors.len(), FOLDER_DEPTH_MAX, "levels of subdirectories")?;
         self.ancestors.push(id);
         for entry in fs::read_dir(dir).map_err(InputError::io(dir))? {
             self.entries += 1;
-            self.check(self.entries, FOLDER_ENTRIES_MAX, "files and subfolders")?;
+            self.check(self.entries, FOLDER_ENTRIES_MAX, "files and subdirectories")?;
             self.visit_entry(&entry.map_err(InputError::io(dir))?)?;
         }
         self.ancestors.pop();

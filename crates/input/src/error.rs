@@ -62,11 +62,13 @@ pub enum InputError {
     NotText { path: PathBuf, source: TextError },
     #[error("{path} is {exposure}")]
     OpenToAll { path: PathBuf, exposure: Exposure },
-    #[error("{path} is a link to a folder that contains the link; remove the link")]
+    #[error("{path} is a link to a directory that contains the link; remove the link")]
     LinkLoop { path: PathBuf },
-    #[error("{path} is a device, pipe or socket; a folder may have only regular files to read")]
+    #[error("{path} is a device, pipe or socket; a directory may have only regular files to read")]
     NotRegular { path: PathBuf },
-    #[error("{path} has more than {count_max} {counted}, the limit for a folder; check the path")]
+    #[error(
+        "{path} has more than {count_max} {counted}, the limit for a directory; check the path"
+    )]
     FolderTooLarge { path: PathBuf, count_max: usize, counted: &'static str },
 }
 

@@ -45,7 +45,7 @@
 //! | share request, signed | `conclave/share-ask/v1` len·role len·domain len·epoch len·requester len·releaser len·nonce len·hpke-key |
 //! | share response, HPKE info | `conclave/share-answer/v1` SHA-256(signed message) |
 //! | audit entry, AAD | `conclave/audit-entry/v1` domain key-number(4) |
-//! | salt of a packed audit entry, MAC under the audit key | `conclave/audit-salt/v1` nonce(24) |
+//! | salt of a packed audit entry, MAC under the entry key | `conclave/audit-salt/v1` nonce(24) |
 //! | part of the audit index, AAD | `conclave/audit-index/v1` domain format(1) level(1) span(8) chain-hash(32) run-id(16) part(4) |
 //! | proof of being open, MAC | from-client(1) exporter(32) name |
 //! | proof of a member, signed by the identity key | `conclave/member/v1` from-client(1) exporter(32) name |
@@ -274,7 +274,7 @@ pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
     [label, &domain.0, &key_number.to_be_bytes()].concat()
 }
 
-/// The input of the HMAC, under the audit key, that gives the salt of a packed entry.
+/// The input of the HMAC, under the entry key, that gives the salt of a packed entry.
 pub(crate) fn audit_salt_message(nonce: &[u8]) -> [&[u8]; 2] {
     [b"conclave/audit-salt/v1", nonce]
 }

@@ -14,7 +14,7 @@ pub fn prometheus_config(description: &Description) -> String {
 # Written by `conclave cluster configure`. Prometheus needs these files beside this file:
 #   {MONITOR}.key   from `conclave pki request {MONITOR}`, on the machine of Prometheus
 #   {MONITOR}.pem   from `conclave cluster configure`, with {MONITOR}.csr beside the description
-#   ca.pem           from the CA's folder
+#   ca.pem           from the CA's directory
 #   alerts.yml       from /usr/share/conclave
 global: {{ scrape_interval: 15s, evaluation_interval: 15s }}
 rule_files: [alerts.yml]

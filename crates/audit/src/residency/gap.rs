@@ -84,7 +84,9 @@ impl Gap {
             ),
             (Cause::Theft, _) => (
                 GapKind::Theft,
-                format!("{name} was declared stolen in entry {index}; the thief can be anywhere"),
+                format!(
+                    "{name} was declared stolen in entry {index}; the attacker can be anywhere"
+                ),
             ),
             (Cause::Unexplained, _) => (
                 GapKind::UnexplainedNode,

@@ -173,5 +173,5 @@ impl Drop for NewFile {
 }
 
 fn split(object: &str) -> (&str, &str) {
-    object.rsplit_once('/').expect("every object is in a subfolder")
+    object.rsplit_once('/').expect("every object is in a subdirectory")
 }

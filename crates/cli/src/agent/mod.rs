@@ -137,7 +137,7 @@ async fn load_domains(app: &App) -> Result<Domains, CliError> {
         }
         None => {
             return Err(CliError::Usage(
-                "no domain id, so the agent could not tell a node from a thief of its TLS key; set \
+                "no domain id, so the agent could not tell a node from an attacker with its TLS key; set \
                  CONCLAVE_DOMAIN_ID or --domain-id to the id that `conclave operator init` printed"
                     .to_owned(),
             ));

@@ -15,10 +15,10 @@ use conclave_setup::{
 use crate::{error::CliError, files, output::printable, values::ShareScheme};
 
 pub(crate) const DESCRIPTION_FILE: &str = "cluster.toml";
-/// The file in the folder `setup` with the values that `operator init` has used.
+/// The file in the directory `setup` with the values that `operator init` has used.
 const INITIAL_FILE: &str = "initial.json";
 
-/// The folder of an operator, with a parsed description.
+/// The directory of an operator, with a parsed description.
 pub(crate) struct Workspace {
     pub(crate) description: Description,
     pub(crate) shares: Option<ShareScheme>,
@@ -36,7 +36,7 @@ pub(crate) struct LoadedIssuer {
 }
 
 impl Workspace {
-    /// Reads a description. A folder stands for its file `cluster.toml`.
+    /// Reads a description. A directory stands for its file `cluster.toml`.
     pub(crate) fn load(path: &Path) -> Result<Self, CliError> {
         let path = if path.is_dir() { path.join(DESCRIPTION_FILE) } else { path.to_owned() };
         let text = read_text(&path, Limit::new("a description", DESCRIPTION_BYTES_MAX))?;
@@ -52,7 +52,7 @@ impl Workspace {
         self.path.with_file_name(name.as_ref())
     }
 
-    /// The folder of the generated files.
+    /// The directory of the generated files.
     pub(crate) fn setup_dir(&self) -> PathBuf {
         self.beside("setup")
     }

@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// A domain with its files.
 type Domain<'a> = (&'a Topology, &'a Layout);
 
-/// Refuses a domain whose folder would take the place of a file.
+/// Refuses a domain whose directory would take the place of a file.
 pub(super) fn check_names(topologies: &[Topology]) -> Result<(), CliError> {
     match topologies.iter().find(|it| [ENV_FILE, CREDENTIALS_FILE].contains(&it.domain.as_str())) {
         Some(Topology { domain, .. }) => Err(CliError::Usage(format!(

@@ -1,6 +1,6 @@
 //! `conclave dev`: a throw-away cluster of real processes on loopback, initialized and unsealed.
 //!
-//! With `--domains`, each domain is such a cluster in a folder of its own.
+//! With `--domains`, each domain is such a cluster in a directory of its own.
 //!
 //! Dead nodes are not restarted, and the nodes never outlive the `dev` process. Once the cluster
 //! serves, the command renames the client files into place, opens the agent's port, and prints

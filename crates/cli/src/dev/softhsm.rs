@@ -16,7 +16,7 @@ const MODULES: [&str; 4] = [
     "/usr/lib/aarch64-linux-gnu/softhsm/libsofthsm2.so",
     "/usr/lib64/pkcs11/libsofthsm2.so",
 ];
-/// The module of an installation under another prefix, relative to the folder with the programs.
+/// The module of an installation under another prefix, relative to the directory with the programs.
 const MODULE_FROM_BIN: &str = "../lib/softhsm/libsofthsm2.so";
 const INSTALL: &str =
     "--seal pkcs11 needs SoftHSM 2; install it (Debian: apt-get install softhsm2)";

@@ -31,7 +31,7 @@ pub(super) struct TopologyArgs {
     #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with = "domains")]
     accounts: Vec<String>,
     /// Start 2 or 3 linked domains, such as eu,us, with profiles and an agent. Each domain has its
-    /// own CA and its own folder, and allows only the region with the domain's name.
+    /// own CA and its own directory, and allows only the region with the domain's name.
     #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with_all = ["regions", "home"])]
     domains: Vec<RegionName>,
     /// The number of nodes in a domain. By default, the length of --regions or of --zones, or else 3.

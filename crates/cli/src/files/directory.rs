@@ -1,4 +1,4 @@
-//! Reads the files of a folder for `conclave apply`, within limits on their total size.
+//! Reads the files of a directory for `conclave apply`, within limits on their total size.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,18 +13,18 @@ use crate::error::CliError;
 const TOML_BYTES_MAX: usize = 16 << 20;
 /// A policy counts once for each key or role that names the policy, because each has a copy.
 const POLICIES_BYTES_MAX: usize = 128 << 20;
-const HINT: &str = "split the folder";
+const HINT: &str = "split the directory";
 
-/// The files with an extension in a folder and its subfolders, sorted. Skips hidden names.
+/// The files with an extension in a directory and its subdirectories, sorted. Skips hidden names.
 pub(crate) fn find_files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, CliError> {
     let found = conclave_input::find_files(dir, extension)?;
     found.warnings.iter().for_each(|warning| skipped::warn(warning));
     Ok(found.files)
 }
 
-/// The path and the text of each TOML file of a folder.
+/// The path and the text of each TOML file of a directory.
 pub(crate) fn read_toml_files(dir: &Path) -> Result<Vec<(PathBuf, String)>, CliError> {
-    let limit = Limit::new("the TOML files of a folder", TOML_BYTES_MAX).with_hint(HINT);
+    let limit = Limit::new("the TOML files of a directory", TOML_BYTES_MAX).with_hint(HINT);
     let (mut files, mut bytes) = (Vec::new(), 0);
     for path in find_files(dir, "toml")? {
         let text = std::mem::take(&mut *read_text(&path, limit)?);
@@ -35,7 +35,7 @@ pub(crate) fn read_toml_files(dir: &Path) -> Result<Vec<(PathBuf, String)>, CliE
     Ok(files)
 }
 
-/// The policies that the TOML files of a folder name. Many keys often share one file.
+/// The policies that the TOML files of a directory name. Many keys often share one file.
 pub(crate) struct PolicyFiles<'a> {
     dir: &'a Path,
     /// By path, and by whether the text was checked as a key policy.

@@ -48,6 +48,14 @@ fn the_manual_has_every_command() {
     );
 }
 
+#[test]
+fn the_help_uses_the_words_of_the_manual() {
+    let other_words = Regex::new(r"(?i).*\b((sub)?folders?|thief|thieves|txns?)\b.*").unwrap();
+    let help = render_commands();
+    let lines: Vec<_> = other_words.find_iter(&help).map(|line| line.as_str()).collect();
+    assert!(lines.is_empty(), "write directory, attacker and transaction: {lines:#?}");
+}
+
 fn render_commands() -> String {
     let mut root = Cli::command();
     root.build();

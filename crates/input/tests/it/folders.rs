@@ -28,7 +28,7 @@ fn links_are_followed_and_near_misses_are_named() {
     }
 
     for (name, target, cause) in [
-        ("loop", ".", "loop is a link to a folder that contains the link"),
+        ("loop", ".", "loop is a link to a directory that contains the link"),
         ("zero.toml", "/dev/zero", "zero.toml is a device"),
         ("gone.toml", "gone", "gone.toml: No such file"),
     ] {

@@ -214,7 +214,7 @@ impl<T> Batcher<T> {
             match Outcome::from_proto(outcome) {
                 Ok((id, outcome)) => self.resolve((id.session, id.sequence), outcome),
                 Err(error) => {
-                    tracing::error!(%error, "cannot decode the outcome of a txn: check the versions of the nodes")
+                    tracing::error!(%error, "cannot decode the outcome of a transaction: check the versions of the nodes")
                 }
             }
         }
@@ -351,7 +351,7 @@ impl<T> Batcher<T> {
             Outcome::Rejected(rejection) => {
                 tracing::error!(
                     ?rejection,
-                    "the state machine rejected a txn; its caller gets an unknown outcome"
+                    "the state machine rejected a transaction; its caller gets an unknown outcome"
                 );
                 Err(ProposeError::OutcomeUnknown)
             }
@@ -417,7 +417,7 @@ mod tests {
     fn a_batch_waits_briefly_for_the_clients_of_the_last_batch() {
         let began = Instant::now();
         let mut adaptive = AdaptiveBatching::new(began);
-        assert!(adaptive.is_complete(1, began), "no txn is expected at first");
+        assert!(adaptive.is_complete(1, began), "no transaction is expected at first");
         let after = |micros| began + Duration::from_micros(micros);
 
         adaptive.record_outstanding(3);

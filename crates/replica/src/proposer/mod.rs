@@ -35,7 +35,7 @@ const TICK: Duration = Duration::from_millis(20);
 
 const _: () = assert!(
     QUEUE_MAX < MAX_OUTCOMES_PER_SESSION,
-    "no txn in flight falls out of the session table"
+    "no transaction in flight falls out of the session table"
 );
 
 /// A value of the caller that lives as long as a txn is queued or in flight.

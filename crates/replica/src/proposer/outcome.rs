@@ -41,6 +41,6 @@ pub enum ProposeError {
     Overloaded,
     #[error("this node is stopping; nothing was done")]
     Stopped,
-    #[error("the txn is malformed: {0}")]
+    #[error("the transaction is malformed: {0}")]
     Malformed(#[from] BodyError),
 }

@@ -22,7 +22,7 @@ impl Keyring {
         aead::decrypt(key, &aad, &encrypted.ciphertext).ok()
     }
 
-    /// Encrypts a part of the index under the audit key `number`, bound to `context`.
+    /// Encrypts a part of the index under the entry key `number`, bound to `context`.
     pub fn encrypt_index_part(
         &self,
         number: u32,
@@ -43,6 +43,6 @@ impl Keyring {
     /// An entry that names an unknown key must not stop the index.
     fn audit_key_or_newest(&self, number: u32) -> &Key {
         let newest = || self.secrets.audit.values().next_back();
-        self.secrets.audit.get(&number).or_else(newest).expect("a keyring has an audit key")
+        self.secrets.audit.get(&number).or_else(newest).expect("a keyring has an entry key")
     }
 }

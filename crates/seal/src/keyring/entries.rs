@@ -2,10 +2,10 @@
 //! ciphertexts.
 //!
 //! An entry's *commitment* is SHA-256(salt ‖ entry), and goes into the audit log's hash chain. The
-//! *opening* is the salt with the entry, and is encrypted under a numbered *audit key*.
+//! *opening* is the salt with the entry, and is encrypted under a numbered *entry key*.
 //!
 //! A [packed] entry stores no salt. The salt is a MAC of the ciphertext's nonce, so only a holder of
-//! the audit key can compute the salt, as only such a holder can read a stored salt.
+//! the entry key can compute the salt, as only such a holder can read a stored salt.
 
 use conclave_audit::{commitment, decode_entry, encode_entry, packed};
 use conclave_crypto::entropy::Entropy;
@@ -31,7 +31,7 @@ pub struct DecryptedEntry {
 }
 
 impl Keyring {
-    /// Encrypts an audit entry under the newest audit key, in the form that every version reads.
+    /// Encrypts an audit entry under the newest entry key, in the form that every version reads.
     pub fn encrypt_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> EncryptedEntry {
         let (number, key) = self.newest_audit_key();
         let mut salt = [0; SALT_LEN];
@@ -59,7 +59,7 @@ impl Keyring {
         EncryptedEntry { key: number, commitment, ciphertext }
     }
 
-    /// Decrypts an audit entry under any audit key, and verifies the commitment.
+    /// Decrypts an audit entry under any entry key, and verifies the commitment.
     ///
     /// # Errors
     /// [`EntryError`].
@@ -83,14 +83,14 @@ impl Keyring {
         Ok(DecryptedEntry { salt, encoded, entry })
     }
 
-    /// The number of the audit key that encrypts new entries.
+    /// The number of the entry key that encrypts new entries.
     pub fn newest_audit_key_number(&self) -> u64 {
         self.newest_audit_key().0.into()
     }
 
     fn newest_audit_key(&self) -> (u32, &Key) {
         let newest = self.secrets.audit.last_key_value();
-        newest.map(|(number, key)| (*number, key)).expect("a keyring has at least one audit key")
+        newest.map(|(number, key)| (*number, key)).expect("a keyring has at least one entry key")
     }
 }
 
@@ -103,10 +103,10 @@ fn salt_message(ciphertext: &[u8]) -> [&[u8]; 2] {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum EntryError {
-    #[error("the audit entry is encrypted under audit key {key}, which this node does not have")]
+    #[error("the audit entry is encrypted under entry key {key}, which this node does not have")]
     UnknownKey { key: u32 },
     #[error(
-        "the audit entry failed authentication under audit key {key}: the entry was altered, or belongs to another domain"
+        "the audit entry failed authentication under entry key {key}: the entry was altered, or belongs to another domain"
     )]
     NotAuthentic { key: u32 },
     #[error("this version cannot decode the decrypted audit entry")]

@@ -4,7 +4,7 @@
 //! 1. Find the root key's *dealing* (the numbered split of the key among the members). The records
 //!    list one or two *active* dealings.
 //! 2. Unwrap the *domain keys*, which encrypt the records, and the identity key.
-//! 3. Decrypt the records of the index key, the audit keys and the audit signing key.
+//! 3. Decrypt the records of the index key, the entry keys and the audit signing key.
 //!
 //! The keyring remembers the digests of its *source records* and a count of the writes of audit
 //! keys, so `reload_if_changed` detects changes in constant time.
@@ -133,7 +133,7 @@ impl Keyring {
     ) -> Self {
         let idempotency_secret = labels::idempotency_secret(&secrets.index, domain);
         let newest_audit_key = secrets.audit.values().next_back();
-        let salt_hmac = PreparedHmacKey::new(newest_audit_key.expect("a keyring has an audit key"));
+        let salt_hmac = PreparedHmacKey::new(newest_audit_key.expect("a keyring has an entry key"));
         Self {
             domain,
             root,
@@ -278,7 +278,7 @@ impl SecretReader<'_> {
 
     fn audit_keys(&self) -> Result<BTreeMap<u32, Key>, KeyringError> {
         let mut keys = BTreeMap::new();
-        // Audit keys are numbered from 1 without gaps, so stop at the first gap. A compromised
+        // Entry keys are numbered from 1 without gaps, so stop at the first gap. A compromised
         // member could plant a key with the highest number, and leave no number for the next key.
         for number in 1.. {
             let id = RecordId::numbered(Kind::AuditKey, number.into());

@@ -6,7 +6,7 @@
 //!   the members, numbered by a *share epoch*) has a new root key.
 //! - The *domain keys* encrypt the replicated records. Domain keys have their own epoch numbers:
 //!   the current key encrypts, and older keys only decrypt.
-//! - Encrypted records hold the index key, the audit keys and the audit signing key.
+//! - Encrypted records hold the index key, the entry keys and the audit signing key.
 //!
 //! A keyring's keys never change. When the records that hold the keys (the *source records*) change,
 //! [`Keyring::reload_if_changed`] builds a new keyring, and the node swaps keyrings.
@@ -19,8 +19,8 @@
 //! - [`unknown_fields`] keeps the fields of a newer version in rewritten records.
 //!
 //! The *index key* turns names into record ids, so that ids reveal no names, and derives the
-//! idempotency keys. The audit keys of this crate are the secret *entry keys* of the manual, which
-//! encrypt audit entries. There, *audit key* means the public half of the audit signing key.
+//! idempotency keys. An *entry key* is a secret key that encrypts audit entries; its record has the
+//! kind `AuditKey`. The *audit key* of the manual is the public half of the audit signing key.
 
 mod audit_index;
 mod entries;
@@ -78,12 +78,12 @@ pub struct Keyring {
     domain_keys: BTreeMap<u32, Key>,
     secrets: Secrets,
     idempotency_hmac: PreparedHmacKey,
-    /// The newest audit key, for the salts of new entries.
+    /// The newest entry key, for the salts of new entries.
     salt_hmac: PreparedHmacKey,
     names: NameCache,
     /// The digests of the source records, to detect changes.
     source_digests: BTreeMap<RecordId, BlobDigest>,
-    /// The view's count at the time of loading. An old domain has too many audit keys to compare.
+    /// The view's count at the time of loading. An old domain has too many entry keys to compare.
     audit_key_writes: u64,
 }
 

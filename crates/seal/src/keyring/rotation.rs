@@ -75,7 +75,7 @@ impl Keyring {
         self.source_digests.get(&DOMAIN_KEYS) == view.digest(&DOMAIN_KEYS).as_ref()
     }
 
-    /// Generates a domain key and an audit key, and returns the txn that activates both.
+    /// Generates a domain key and an entry key, and returns the txn that activates both.
     ///
     /// # Errors
     /// [`DomainKeyError`].
@@ -111,7 +111,7 @@ impl Keyring {
         record.current = epoch;
         record.since_ms = now_ms;
         let mut change = self.build_change(view, &record);
-        // The old domain key reveals the audit keys too, so later audit entries need a new audit
+        // The old domain key reveals the entry keys too, so later audit entries need a new entry
         // key.
         let newest = self.secrets.audit.last_key_value().map_or(0, |(number, _)| *number);
         let number = newest.checked_add(1).ok_or(DomainKeyError::Unreadable)?;
@@ -123,7 +123,7 @@ impl Keyring {
         let encrypted = encrypt_blob(domain, epoch, &key, &audit, &plaintext, entropy);
         change.guards.insert(audit, None);
         change.writes.push(Write::put(audit, encrypted));
-        // Nodes load audit keys up to the first gap in the numbers. Delete the record after the new
+        // Nodes load entry keys up to the first gap in the numbers. Delete the record after the new
         // key: if a compromised member has planted a key there, that key would become the newest.
         let planted = RecordId::numbered(Kind::AuditKey, u64::from(number) + 1);
         change.guards.insert(planted, view.guard(&planted));

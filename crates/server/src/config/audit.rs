@@ -155,7 +155,7 @@ impl Audit {
             let dir = outside_data_dir("audit.files.dir", dir)?;
             if let Some(mistake) = mistake {
                 let text = format!(
-                    "{mistake}, so the target {name} writes to {}; give the full path of a folder",
+                    "{mistake}, so the target {name} writes to {}; give the full path of a directory",
                     dir.display()
                 );
                 warnings.push(("audit.files.dir", text));
@@ -261,7 +261,7 @@ fn find_mistake_in_dir(dir: &Path) -> Option<&'static str> {
     if text.trim().is_empty() {
         Some("the value is empty")
     } else if text.contains("://") {
-        Some("a URL is no folder")
+        Some("a URL is no directory")
     } else if text.contains(['%', '*']) {
         Some("the node expands no pattern")
     } else {

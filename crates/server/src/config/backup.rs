@@ -39,13 +39,13 @@ impl BackupSchedule {
         let to = match raw.to.parse() {
             Ok(Location::Folder(path)) => {
                 if raw.to.split('/').next().is_some_and(|first| first.contains(':')) {
-                    warnings.add("backup.to", "names a folder on this machine, not a remote store; write s3://BUCKET/PREFIX, or an absolute path");
+                    warnings.add("backup.to", "names a directory on this machine, not a remote store; write s3://BUCKET/PREFIX, or an absolute path");
                 }
                 Location::Folder(resolve(path)?)
             }
             Ok(bucket) => bucket,
             Err(_) => {
-                let expected = "takes a folder, or a URL of the form s3://BUCKET/PREFIX";
+                let expected = "takes a directory, or a URL of the form s3://BUCKET/PREFIX";
                 return Err(ConfigError::Value { key: "backup.to", value: raw.to, expected });
             }
         };

@@ -216,8 +216,7 @@ impl Config {
         let backup_dir = |path| trusted("backup.to", Some(path), "");
         let seal_file = |key, path: PathBuf| {
             let value = path.display().to_string();
-            let expected =
-                "must be outside data_dir, or a thief of the disk could open the node's share";
+            let expected = "must be outside data_dir, or an attacker with the disk could open the node's share";
             trusted(key, Some(path), "").map_err(|_| ConfigError::Value { key, value, expected })
         };
         let mut warnings = Warnings::default();
@@ -301,7 +300,7 @@ impl Config {
         for (key, folder) in self.folders() {
             let mut names = folder.strip_prefix(base_dir).unwrap_or(folder).iter();
             if names.any(|name| name.to_string_lossy().starts_with(['~', '$'])) {
-                warnings.add(key, format!("~ and variables are not expanded, so the folder is {}; write an absolute path", folder.display()));
+                warnings.add(key, format!("~ and variables are not expanded, so the directory is {}; write an absolute path", folder.display()));
             }
         }
         for (key, _) in self.listeners().iter().filter(|(_, address)| address.port() == 0) {

@@ -19,7 +19,7 @@ pub(super) fn check_link_files(config: &Config, warnings: &mut Warnings) {
     let now = unix_time().as_secs();
     for name in names.iter().filter(|name| !name.starts_with('.')) {
         if name.parse::<RegionName>().is_err() {
-            let advice = "put the files into a folder with the name of the other domain";
+            let advice = "put the files into a directory with the name of the other domain";
             warnings.add("links", format!("no link reads {name:?} in links/; {advice}"));
             continue;
         }

@@ -25,7 +25,7 @@ pub(super) fn check_folders(
         Err(ConfigError::Value { key, value: path.display().to_string(), expected })
     };
     if config.start_code_file.is_dir() {
-        return refused("start_code_file", &config.start_code_file, "is a folder; name a file");
+        return refused("start_code_file", &config.start_code_file, "is a directory; name a file");
     }
     for (key, folder) in config.folders() {
         if stops_start != ["data_dir", "cache_dir", "start_code_file"].contains(&key) {
@@ -39,13 +39,13 @@ pub(super) fn check_folders(
                 return refused(
                     key,
                     existing,
-                    "is not a folder; move the file, or choose another path",
+                    "is not a directory; move the file, or choose another path",
                 );
             }
             warnings.add(
                 key,
                 format!(
-                    "{} is not a folder, so the job would fail; choose another path",
+                    "{} is not a directory, so the job would fail; choose another path",
                     existing.display()
                 ),
             );

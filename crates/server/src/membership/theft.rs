@@ -121,7 +121,7 @@ impl AdminProcedure<'_> {
         let epoch = self.remove_member(&name, theft, true).await?;
         self.confirm_removal(&name, epoch).await.map_err(|error| {
             unfinished(unavailable(format!(
-                "{error}. The thief may still use all access keys: delete each key of `conclave access-key list --all`. If the domain has an issuing CA, run `conclave certificate ca retire`"
+                "{error}. The attacker may still use all access keys: delete each key of `conclave access-key list --all`. If the domain has an issuing CA, run `conclave certificate ca retire`"
             )))
         })
     }

@@ -44,7 +44,7 @@ fn read_from_memory(path: &Path) -> io::Result<Zeroizing<String>> {
     let file = File::open(path)?;
     if !MEMORY_FILE_SYSTEMS.contains(&(rustix::fs::fstatfs(&file)?.f_type as u32)) {
         return Err(io::Error::other(
-            "the file is on a disk, where a thief could find it; make a new token, and provide the token on a tmpfs such as /run, as a Kubernetes secret or through a pipe. The old token ends when the node joins",
+            "the file is on a disk, where an attacker could find it; make a new token, and provide the token on a tmpfs such as /run, as a Kubernetes secret or through a pipe. The old token ends when the node joins",
         ));
     }
     let limit = Limit::new("a join token with its approvals", FILE_LEN_MAX);

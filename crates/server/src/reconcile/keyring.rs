@@ -7,7 +7,7 @@
 //!    keys.
 //! 2. Move the leadership away if this node is an unhealthy leader.
 //! 3. If the node is *open* (unsealed), reload the *keyring*, the decrypted keys of the domain.
-//!    Below feature level 15, also create an *audit key* for the next segment of audit entries.
+//!    Below feature level 15, also create an *entry key* for the next segment of audit entries.
 //! 4. Every few seconds, ask the members whether this node was removed.
 
 use std::collections::BTreeMap;
@@ -181,7 +181,7 @@ fn refresh_keyring(hosted: &HostedDomain) -> Option<String> {
     Some(error.to_string())
 }
 
-/// The number of the audit key that is due. Beside older nodes, one key stays ahead of the segment
+/// The number of the entry key that is due. Beside older nodes, one key stays ahead of the segment
 /// being written.
 fn due_audit_key(hosted: &HostedDomain) -> Option<u64> {
     let newest = hosted.with_keyring(|keyring| Some(keyring?.newest_audit_key_number()))?;
@@ -226,6 +226,6 @@ async fn add_audit_key(hosted: &HostedDomain, number: u64) {
     })
     .await;
     if let Err(error) = added {
-        tracing::debug!(status = error.message, "no audit key added");
+        tracing::debug!(status = error.message, "no entry key added");
     }
 }

@@ -248,31 +248,33 @@ pub(crate) fn check_writes(writes: &[Write]) -> Result<(), BodyError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum BodyError {
-    #[error("the txn has {count} guards; the limit is {MAX_GUARDS_PER_TXN}")]
+    #[error("the transaction has {count} guards; the limit is {MAX_GUARDS_PER_TXN}")]
     TooManyGuards { count: usize },
-    #[error("the txn writes {count} records; the limit is {MAX_WRITES_PER_TXN}")]
+    #[error("the transaction writes {count} records; the limit is {MAX_WRITES_PER_TXN}")]
     TooManyWrites { count: usize },
-    #[error("the txn has {count} record uses; the limit is {MAX_USES_PER_TXN}")]
+    #[error("the transaction has {count} record uses; the limit is {MAX_USES_PER_TXN}")]
     TooManyUses { count: usize },
     #[error("the quota for {set} is 0 and can never be met")]
     ZeroQuota { set: ChildSet },
     #[error("the blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
     BlobTooLarge { record: RecordId, bytes: usize },
-    #[error("the txn writes {record} twice")]
+    #[error("the transaction writes {record} twice")]
     WrittenTwice { record: RecordId },
-    #[error("the txn makes {record} its own parent")]
+    #[error("the transaction makes {record} its own parent")]
     OwnParent { record: RecordId },
     #[error("the idempotency key has {bytes} bytes instead of 32")]
     IdempotencyKeyLength { bytes: usize },
     #[error("the response for retries has {bytes} bytes; the limit is {MAX_RESPONSE_BYTES}")]
     ResponseTooLong { bytes: usize },
-    #[error("the txn has a response for retries, but no idempotency key")]
+    #[error("the transaction has a response for retries, but no idempotency key")]
     ResponseWithoutKey,
-    #[error("the txn has no audit entry")]
+    #[error("the transaction has no audit entry")]
     NoAudit,
     #[error(transparent)]
     Audit(#[from] ChainError),
-    #[error("the txn may encode to {bytes} bytes, more than the {MAX_BATCH_BYTES} of a batch")]
+    #[error(
+        "the transaction may encode to {bytes} bytes, more than the {MAX_BATCH_BYTES} of a batch"
+    )]
     TooLarge { bytes: usize },
     #[error("guard {number} of the batch is missing or malformed")]
     Guard { number: u32 },
@@ -281,6 +283,6 @@ pub enum BodyError {
     #[error("record use {position} is malformed")]
     RecordUse { position: usize },
     /// The batch that contains the txn exceeds a limit.
-    #[error("the batch is too large: {txns} txns and {bytes} bytes")]
+    #[error("the batch is too large: {txns} transactions and {bytes} bytes")]
     Batch { txns: usize, bytes: usize },
 }

@@ -102,7 +102,7 @@ impl BatchGuards {
             if self.held_at[number as usize] == Some(writes) {
                 continue;
             }
-            let guard = self.get(number).expect("a txn with an unknown guard is malformed");
+            let guard = self.get(number).expect("a transaction with an unknown guard is malformed");
             if !holds(guard) {
                 return Some(guard.as_failed());
             }

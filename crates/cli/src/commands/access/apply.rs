@@ -1,4 +1,4 @@
-//! `conclave apply`: makes the cluster match a folder of files.
+//! `conclave apply`: makes the cluster match a directory of files.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -25,7 +25,7 @@ const REPLAY_DAYS: u64 = 90;
 
 #[derive(Debug, Args)]
 pub(crate) struct ApplyArgs {
-    /// The folder with the TOML files; see docs/guides/policies-as-files.md.
+    /// The directory with the TOML files; see docs/guides/policies-as-files.md.
     #[arg(short = 'f', long = "files", value_name = "DIR")]
     dir: PathBuf,
     /// Print and check the plan, but change nothing.
@@ -116,7 +116,7 @@ async fn plan_rules(
     let earlier_warnings = plan.warnings.len();
     let planned = plan.put_rules(current, &stored, manifest, prune)?;
     let mut violations = Vec::new();
-    // A key administrator may apply a folder whose rules are stored already.
+    // A key administrator may apply a directory whose rules are stored already.
     let may_list = current.denial_of_caller("conclave:ListResidencyViolations", "*").is_none();
     if manifest.residency.is_some() && may_list {
         for rules in plan.rules_to_check(current, &planned.rules) {

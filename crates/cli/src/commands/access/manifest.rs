@@ -1,4 +1,4 @@
-//! Reads and validates a folder of TOML files with settings, roles, principals, keys and
+//! Reads and validates a directory of TOML files with settings, roles, principals, keys and
 //! residency rules.
 
 use std::{

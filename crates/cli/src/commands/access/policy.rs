@@ -33,7 +33,7 @@ pub(crate) enum PolicyCommand {
         #[arg(value_name = "REQUEST-ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         id: String,
     },
-    /// List the past requests that a folder of files would decide differently.
+    /// List the past requests that a directory of files would decide differently.
     ///
     /// Exits with 1 if the files would deny a request that has succeeded.
     Replay(ReplayArgs),

@@ -1,4 +1,4 @@
-//! `conclave policy replay`: finds the past requests that a folder of files would decide differently.
+//! `conclave policy replay`: finds the past requests that a directory of files would decide differently.
 
 use std::{path::PathBuf, time::SystemTime};
 
@@ -16,7 +16,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
-    /// The folder for `conclave apply`.
+    /// The directory for `conclave apply`.
     #[arg(short = 'f', long = "files", value_name = "DIR")]
     dir: PathBuf,
     /// The time of the oldest request: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.

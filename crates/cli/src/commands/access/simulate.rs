@@ -66,7 +66,7 @@ pub(crate) struct SimulateArgs {
     /// several keys or for a list.
     #[arg(long = "value", value_name = "KEY=VALUE")]
     values: Vec<Pair>,
-    /// Decide as if this folder were applied.
+    /// Decide as if this directory were applied.
     #[arg(short = 'f', long = "files", value_name = "DIR")]
     dir: Option<PathBuf>,
 }

@@ -28,7 +28,7 @@ ended and a lifecycle rule expires old versions.";
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// A folder on this machine, or s3://BUCKET/PREFIX with the usual AWS_* variables.
+    /// A directory on this machine, or s3://BUCKET/PREFIX with the usual AWS_* variables.
     #[arg(long, value_name = "LOCATION")]
     to: Location,
     /// After the verification, delete all but this many backups. By default, nothing is deleted.

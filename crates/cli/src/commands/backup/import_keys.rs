@@ -36,7 +36,7 @@ const REQUEST_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportKeysArgs {
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX.
     location: Location,
     /// A file with an operator share; repeat for k present shares. If they are newer than the saved keys,
     /// add k shares of that time. By default, the command prompts. The shares stay on this machine.

@@ -17,7 +17,7 @@ const FOREIGN: &str = "other domain id";
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX.
     location: Location,
 }
 

@@ -28,7 +28,7 @@ pub(crate) enum BackupCommand {
     /// Write a backup of the running cluster, and verify it.
     #[cfg(target_os = "linux")]
     Create(create::CreateArgs),
-    /// List the backups in a folder or an S3 bucket, without verifying their data.
+    /// List the backups in a directory or an S3 bucket, without verifying their data.
     #[cfg(target_os = "linux")]
     List(list::ListArgs),
     /// Read backups completely, and check their signatures and hashes, and those of the key journal.

@@ -37,7 +37,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX.
     location: Location,
     /// The id of the backup. The default is the newest backup of the latest history; each recovery,
     /// restore or promotion begins a history. The key journal continues any backup, so use --until to go back.

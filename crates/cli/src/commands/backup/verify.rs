@@ -29,7 +29,7 @@ object, move the later objects of its history.";
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX.
     location: Location,
     /// The id of one backup. By default, all backups are verified.
     #[arg(long, value_name = "ID")]

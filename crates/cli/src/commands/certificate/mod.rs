@@ -26,7 +26,7 @@ pub(crate) enum CertificateCommand {
     Revoke(revoke::RevokeArgs),
     /// Replace your certificate and your key by new ones from the issuing CA.
     Renew(renew::RenewArgs),
-    /// Write a token file, with which one new principal gets its first certificate.
+    /// Write a token file, with which a person or a machine gets a certificate.
     ///
     /// If the token needs approvals, the first call opens an approval request. After the approvals,
     /// run the same command again.

@@ -22,7 +22,7 @@ impl TokenFile {
     pub(crate) fn create(app: &App, path: &Path) -> Result<Self, CliError> {
         let domain = app.domain().ok_or_else(|| {
             CliError::Usage(
-            "no domain id, so the new client could not tell a node from a thief of its TLS key; \
+            "no domain id, so the new client could not tell a node from an attacker with its TLS key; \
              set CONCLAVE_DOMAIN_ID or --domain-id to the id that `conclave operator init` printed"
                 .to_owned(),
         )

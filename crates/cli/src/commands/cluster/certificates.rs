@@ -1,6 +1,6 @@
 //! Finds or issues the certificates that a description needs.
 //!
-//! A certificate `NAME.pem` in the CA's folder stays as long as it fits the description and the
+//! A certificate `NAME.pem` in the CA's directory stays as long as it fits the description and the
 //! request. So a company's CA can supply all certificates, and a second run needs no CA key.
 
 use std::path::{Path, PathBuf};
@@ -60,7 +60,7 @@ struct Subject<'a> {
     request: Option<CertificateRequest>,
 }
 
-/// The CA's folder, with the files that this run adds.
+/// The CA's directory, with the files that this run adds.
 pub(super) struct CertificateFolder<'a> {
     workspace: &'a Workspace,
     dir: &'a Path,
@@ -84,7 +84,7 @@ impl<'a> CertificateFolder<'a> {
         let path = dir.join("ca.pem");
         if !path.exists() {
             return Err(CliError::Usage(format!(
-                "{} is missing; name the CA's folder with --pki, or give --new-ca for a new cluster",
+                "{} is missing; name the CA's directory with --pki, or give --new-ca for a new cluster",
                 path.display()
             )));
         }

@@ -19,10 +19,10 @@ use crate::{app::App, error::CliError, files, output::printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigureArgs {
-    /// The description, or a folder with cluster.toml. The requests NAME.csr lie beside the description.
+    /// The description, or a directory with cluster.toml. The requests NAME.csr lie beside the description.
     #[arg(long = "in", value_name = "FILE", default_value = DESCRIPTION_FILE)]
     description: PathBuf,
-    /// The folder with ca.pem, and with ca.key or the certificates NAME.pem of another CA. By
+    /// The directory with ca.pem, and with ca.key or the certificates NAME.pem of another CA. By
     /// default, `pki` beside the description.
     #[arg(long, value_name = "DIR")]
     pki: Option<PathBuf>,

@@ -203,7 +203,7 @@ fn refuse_to_replace(updates: &[&FileUpdate], config: &FileUpdate) -> CliError {
     )))
 }
 
-/// Creates the folders that the node's user cannot create.
+/// Creates the directories that the node's user cannot create.
 fn provide_dirs(machine: &Machine, config: &Config) -> Result<(), CliError> {
     let mut dirs = vec![config.data_dir.as_path(), config.cache_dir.as_path()];
     dirs.extend(config.start_code_file.parent());

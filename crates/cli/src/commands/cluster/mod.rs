@@ -28,7 +28,7 @@ pub(crate) enum ClusterCommand {
     Request(RequestArgs),
     /// Write a setup file for each node, from the description and the certificate requests.
     ///
-    /// The folder `setup` beside the description also gets the variables for the command line, and
+    /// The directory `setup` beside the description also gets the variables for the command line, and
     /// configurations for Prometheus and HAProxy. A second run keeps the certificates that still fit.
     Configure(ConfigureArgs),
     /// On a node's machine: check a setup file, and install the configuration and the certificates.

@@ -86,7 +86,7 @@ pub(crate) struct FailoverArgs {
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(super) report: ReportArgs,
-    /// The backups: a folder, or s3://BUCKET/PREFIX.
+    /// The backups: a directory, or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "LOCATION")]
     pub(super) from: Location,
     /// The id of the backup. The default is the backup that `backup restore` would take.

@@ -157,7 +157,7 @@ async fn wait_for_greeting(app: &App, name: &str) -> Result<Report, CliError> {
     }
 }
 
-/// The command that links the other domain to this domain. A status can come from a thief of an
+/// The command that links the other domain to this domain. A status can come from an attacker of an
 /// older identity key, so the command has the id only if the user has configured the same id.
 fn other_sides_command(app: &App, status: &StatusResponse) -> String {
     let id = app.domain().filter(|id| id.0 == *status.domain_id);

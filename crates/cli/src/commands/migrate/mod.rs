@@ -161,7 +161,7 @@ fn check_destinations(args: &MigrateArgs, disk: &OldDisk) -> Result<EmptyNode, C
         if !resolve(path)?.parent().is_some_and(Path::is_dir) {
             let path = path.display();
             return Err(CliError::Usage(format!(
-                "--old-audit-out: the folder of {path} does not exist"
+                "--old-audit-out: the directory of {path} does not exist"
             )));
         }
     }
@@ -176,7 +176,7 @@ fn require_no_files(dir: &Path) -> Result<(), CliError> {
     match dir.read_dir().map(|mut entries| entries.next()) {
         Ok(None) => Ok(()),
         Ok(Some(_)) => Err(CliError::Usage(format!(
-            "--shares-out {} has files already; give the new shares a folder of their own",
+            "--shares-out {} has files already; give the new shares a directory of their own",
             dir.display()
         ))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -224,7 +224,7 @@ async fn store(
     written.extend_from_slice(share_paths);
     shares::write_domain_id(&args.new_shares, &new.id.to_string())?;
     written.push(args.new_shares.dir().join(DOMAIN_ID_FILE));
-    // The names of new folders must survive a power loss too.
+    // The names of new directories must survive a power loss too.
     for dir in resolve(args.new_shares.dir())?.ancestors().skip(1) {
         if let Ok(opened) = File::open(dir) {
             let _ = opened.sync_all();

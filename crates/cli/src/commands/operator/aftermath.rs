@@ -15,7 +15,7 @@ The node also had these secrets:
 - its TLS key: run `conclave certificate revoke`, and replace the root CA.
 - the key of the issuing CA, if any. The CA is retired: begin the next with `conclave certificate ca request`.
 - all second factors: run `conclave mfa reset` for each person.
-- the old audit signing key: keep your earlier exports, because the new key also covers whatever the thief has committed.";
+- the old audit signing key: keep your earlier exports, because the new key also covers whatever the attacker has committed.";
 
 /// After a restore, a recovery, a promotion or the removal of a stolen node.
 pub(super) const ENDED_CREDENTIALS: &str = "\

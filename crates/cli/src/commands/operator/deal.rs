@@ -134,7 +134,7 @@ pub(crate) async fn run(
         }
         writeln!(
             out,
-            "\nThe domain has a new id. Clients with an older id still work, but a thief with old keys can pose as the cluster to them.\n\
+            "\nThe domain has a new id. Clients with an older id still work, but an attacker with old keys can pose as the cluster to them.\n\
              For each client:\n  export CONCLAVE_DOMAIN_ID={domain_id}\n\
              For the configuration of each node, once `conclave status` shows no node without a share:\n  domain_id = \"{domain_id}\""
         )?;

@@ -120,7 +120,7 @@ pub(crate) struct SignCaArgs {
     /// The file to create.
     #[arg(long, value_name = "FILE", default_value = "issuing-ca.pem")]
     out: PathBuf,
-    /// Let the CA renew nodes too. The thief of an open node can then pose as any node, to clients
+    /// Let the CA renew nodes too. An attacker with an open node can then pose as any node, to clients
     /// without the domain id.
     #[arg(long)]
     nodes: bool,
@@ -278,7 +278,7 @@ fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
     let node_flag = if args.nodes { " --node-lifetime 90d" } else { "" };
     let next = format!(
         "Next, with k approvals: conclave certificate ca enable --in {}{node_flag} --enrolment two-person\n\
-         If `conclave operator init` has written the request, copy the file into its folder setup instead, and repeat that command.",
+         If `conclave operator init` has written the request, copy the file into its directory setup instead, and repeat that command.",
         args.out.display()
     );
     write_ca_certificate(app, &args.out, &certificate, &next)

@@ -74,9 +74,9 @@ fn the_check_finds_what_a_start_would_refuse_beside_a_running_node() {
     let empty = good.replace("\"data\"", "\"empty\"");
     for (text, reason) in [
         (format!("domain = '{}'\n{good}", "0".repeat(32)), "this is domain"),
-        (good.replace("\"data\"", "\"ca.pem/data\""), "is not a folder"),
+        (good.replace("\"data\"", "\"ca.pem/data\""), "is not a directory"),
         (good.replace("\"cache\"", "\"ca.pem\""), "cache_dir"),
-        (good.replace("\"start-code\"", "\"cache\""), "is a folder"),
+        (good.replace("\"start-code\"", "\"cache\""), "is a directory"),
         (format!("join_token = 'ca.pem'\n{empty}"), "join_token"),
     ] {
         let error = check(&text, &[]).unwrap_err();

@@ -65,8 +65,8 @@ impl Action for TokenRequest {
         // Nothing may fail after the cluster has made the token, and has used up its approval.
         let domain = call.domain.id.ok_or_else(|| {
             CallError::not_done(
-                "The console has no domain id, so the new client could not tell a node from a thief \
-                 of its TLS key. Set CONCLAVE_DOMAIN_ID, and restart the console.",
+                "The console has no domain id, so the new client could not tell a node from an attacker \
+                 with its TLS key. Set CONCLAVE_DOMAIN_ID, and restart the console.",
             )
         })?;
         let ca_pem = call.tls()?.ca_pem();

@@ -1,9 +1,9 @@
-//! The *key journal*: copies of new key versions in the backup repository, which a restore adds to
-//! its backup.
+//! The *key journal*: copies of the changes since the last backup, in the backup repository. A
+//! restore replays them on top of its backup. This module has the part that concerns key material.
 //!
 //! A txn that gives a key new material also writes the key's *marker*. The leader copies marked
 //! keys into a journal *object*, reads the object back, and deletes the markers: the material is
-//! *saved*. A restore merges each saved key into the backup's key.
+//! *saved*. Where no replay reaches a saved key, a restore merges it into the backup's key.
 
 use conclave_proto::record;
 

@@ -36,7 +36,7 @@ impl Host for IndexHost<'_> {
     }
 
     fn read_entries(&self, range: Range<u64>) -> Result<Vec<ChainEntry>, IndexError> {
-        // The entries may use an audit key that the keyring's reconciler has not loaded yet.
+        // The entries may use an entry key that the keyring's reconciler has not loaded yet.
         self.hosted.refresh_keyring().map_err(not_ready)?;
         let replica = &self.hosted.replica;
         match replica.take_recent_chain_entries(range.clone()) {

@@ -56,7 +56,7 @@ pub(crate) async fn keep_audit_index((findings, hosted): (Findings, Arc<HostedDo
             }
             Err(error @ IndexError::Disk(_)) => {
                 if !std::mem::replace(&mut is_failing, true) {
-                    warn!(%error, "check the folder audit-index in this node's data directory");
+                    warn!(%error, "check the directory audit-index in this node's data directory");
                 }
                 findings.raise(FindingKind::JobFailing, JOB, error.to_string());
                 sleep(PAUSE_AFTER_DISK_ERROR).await;

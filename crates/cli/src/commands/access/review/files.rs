@@ -24,7 +24,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
-    /// A policy in JSON, or a folder with policies and the TOML files of `conclave apply`.
+    /// A policy in JSON, or a directory with policies and the TOML files of `conclave apply`.
     #[arg(value_name = "FILE|DIR", required_unless_present = "stored")]
     paths: Vec<PathBuf>,
     /// The id of your account, to find principals and ARNs of other accounts. Repeat it for each
@@ -36,7 +36,7 @@ pub(crate) struct CheckArgs {
     stored: bool,
 }
 
-/// The findings for one policy, or for the TOML files of a folder.
+/// The findings for one policy, or for the TOML files of a directory.
 #[derive(Serialize)]
 struct CheckedFile {
     path: String,

@@ -31,7 +31,7 @@ pub(super) struct NewCluster<'a> {
 
 impl NewCluster<'_> {
     /// The accounts come before the marks, under which they would need a second person. `pki` is the
-    /// folder of the root CA.
+    /// directory of the root CA.
     pub(super) async fn finish(
         &self,
         pki: &Path,

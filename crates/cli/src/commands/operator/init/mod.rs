@@ -42,13 +42,13 @@ use crate::{
     values::{Member, ShareScheme},
 };
 
-/// The file in the folder `setup` with the domain id and the audit key.
+/// The file in the directory `setup` with the domain id and the audit key.
 const DOMAIN_ENV_FILE: &str = "domain.env";
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
     /// Take the members, names, shares, regions, first principals and terms from the description of a
-    /// cluster, or from a folder with cluster.toml.
+    /// cluster, or from a directory with cluster.toml.
     #[arg(long = "in", value_name = "FILE",
           conflicts_with_all = ["members", "domain_name", "account", "shares", "regions", "survive", "home"])]
     description: Option<PathBuf>,
@@ -67,7 +67,7 @@ pub(crate) struct InitArgs {
     start_codes: StartCodes,
     #[command(flatten)]
     new_shares: NewSharesArgs,
-    /// The folder of the root CA, which signs the issuing CA. By default, `pki` beside the description.
+    /// The directory of the root CA, which signs the issuing CA. By default, `pki` beside the description.
     #[arg(long, value_name = "DIR", requires = "description")]
     pki: Option<PathBuf>,
     /// To finish an interrupted run whose shares are encrypted or handed out: a file with one share;

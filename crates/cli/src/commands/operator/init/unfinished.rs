@@ -13,7 +13,7 @@ use crate::commands::cluster_workspace::Workspace;
 use crate::commands::operator::shares::DOMAIN_ID_FILE;
 use crate::{error::CliError, files};
 
-/// The certificate of the issuing CA, in the folder `setup`.
+/// The certificate of the issuing CA, in the directory `setup`.
 pub(super) const ISSUING_CA_FILE: &str = "issuing-ca.pem";
 
 /// Also deletes the certificate of an earlier cluster's issuing CA, which the new one cannot use.
