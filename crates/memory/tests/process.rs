@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use conclave_memory::{PageKind, ProcessHardening, SecretBytes, prepare};
+use conclave_memory::{PageKind, ProcessHardening, SecretBytes, usage};
 use rustix::process::{DumpableBehavior, Resource, dumpable_behavior, getrlimit};
 
 #[test]
@@ -20,10 +20,14 @@ fn a_confined_process_is_neither_dumped_nor_traced_nor_swapped() {
     assert_eq!(locks.current, locks.maximum, "raised as far as it may");
 
     // All memory is locked or, under a lock limit, at least the pages for secrets.
-    let kind = prepare(PageKind::Locked);
-    assert_eq!(kind, PageKind::Locked);
     let mut secret = SecretBytes::zeroed(32);
     secret.fill(1);
+    assert_eq!(usage().kind, PageKind::Locked);
+    let maps = fs::read_to_string("/proc/self/maps").unwrap();
+    assert!(
+        !maps.contains("secretmem"),
+        "without `prepare`, the machine must be able to hibernate"
+    );
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:")).unwrap();
     let locked: u64 = locked.trim().trim_end_matches(" kB").parse().unwrap();
