@@ -308,8 +308,7 @@ TEST_BUILDS = stage(
     [
         replace(setup("tools", "require_commit; install_tools; install_surroundings"), is_repeated=True),
         setup("tests", "build_with_rust_and_gcc"),
-        setup("searches", "optimized_nextest --no-run"),
-        setup("drivers", "build_drivers"),
+        setup("searches", "optimized_nextest --no-run; build_drivers"),
         setup("next-version", "build_next_version"),
         setup("previous-release", f"scripts/compatibility/build-release --unoptimized {PREVIOUS_RELEASE}"),
     ],
