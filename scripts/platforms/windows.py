@@ -5,6 +5,8 @@ python3 -m platforms.windows LINUX_BINARY WINDOWS_LAUNCHER PYTHON_WITH_BOTO3 FOL
 
 import configparser
 import json
+import os
+import stat
 import sys
 import traceback
 from contextlib import ExitStack
@@ -62,7 +64,7 @@ class Scenario:
         self.windows.call(f"pki init --cluster other --dir '{self.windows_path('other-pki')}'")
         self.windows.call("pki issue client carol --dir other-pki")
         assert "carol" in json.dumps(self.linux.call("pki inspect --in other-pki/carol.pem"))
-        # Wine turns the file's ACL into a mode.
+        assert (self.folder / "other-pki/ca.pem").stat().st_mode & stat.S_IROTH, "even a public file looks private"
         self.assert_private("other-pki/ca.key")
 
     def approves_with_shares(self) -> None:
@@ -152,8 +154,9 @@ class Scenario:
         return (self.folder / name).read_bytes()
 
     def assert_private(self, name: str) -> None:
+        """Wine turns an ACL into a mode. It gives the owner's rights to the group too, so only the last bits tell."""
         mode = (self.folder / name).stat().st_mode
-        assert not mode & 0o077, f"{name} has the mode {mode:o}"
+        assert not mode & stat.S_IRWXO, f"{name} has the mode {mode:o}"
 
 
 STEPS = (
@@ -172,6 +175,8 @@ STEPS = (
 
 
 def main(binary: Path, windows_binary: Path, python: Path, folder: Path) -> int:
+    # With a stricter mask, a file without an ACL would look private.
+    os.umask(0o022)
     status = 0
     with ExitStack() as stack:
         scenario = Scenario(stack, binary, windows_binary, python, folder)
