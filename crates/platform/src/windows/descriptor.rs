@@ -6,19 +6,17 @@
 use std::fs::File;
 use std::io;
 use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
-use std::ptr::{null, null_mut};
+use std::ptr::null_mut;
 
 use windows_sys::Win32::Foundation::LocalFree;
 use windows_sys::Win32::Security::Authorization::{
     ConvertSidToStringSidW, ConvertStringSecurityDescriptorToSecurityDescriptorW, GetSecurityInfo,
-    SDDL_REVISION_1, SE_FILE_OBJECT, SetSecurityInfo,
+    SDDL_REVISION_1, SE_FILE_OBJECT,
 };
 use windows_sys::Win32::Security::{
-    ACCESS_ALLOWED_ACE, ACE_HEADER, ACL, DACL_SECURITY_INFORMATION, GetAce,
-    GetSecurityDescriptorControl, GetTokenInformation, INHERIT_ONLY_ACE,
-    OWNER_SECURITY_INFORMATION, PROTECTED_DACL_SECURITY_INFORMATION, PSECURITY_DESCRIPTOR, PSID,
-    SE_DACL_PROTECTED, SECURITY_ATTRIBUTES, SECURITY_MAX_SID_SIZE, TOKEN_QUERY, TOKEN_USER,
-    TokenUser, UNPROTECTED_DACL_SECURITY_INFORMATION,
+    ACCESS_ALLOWED_ACE, ACE_HEADER, ACL, DACL_SECURITY_INFORMATION, GetAce, GetTokenInformation,
+    INHERIT_ONLY_ACE, OWNER_SECURITY_INFORMATION, PSECURITY_DESCRIPTOR, PSID, SECURITY_ATTRIBUTES,
+    SECURITY_MAX_SID_SIZE, SetKernelObjectSecurity, TOKEN_QUERY, TOKEN_USER, TokenUser,
 };
 use windows_sys::Win32::System::SystemServices::{
     ACCESS_ALLOWED_ACE_TYPE, ACCESS_ALLOWED_CALLBACK_ACE_TYPE,
@@ -149,30 +147,13 @@ impl FileSecurity {
         Ok(entries)
     }
 
-    /// Gives `file` the same ACL. If this one inherits from its directory, the copy does too.
+    /// Gives `file` exactly the same ACL. `SetSecurityInfo` could add the entries of the directory,
+    /// which may admit more users.
     pub(super) fn copy_acl_to(&self, file: &File) -> io::Result<()> {
-        let mut control = 0;
-        let mut revision = 0;
-        // SAFETY: the descriptor is valid, and both results are writable.
+        let handle = file.as_raw_handle();
+        // SAFETY: the handle is open, and the descriptor is valid.
         check_bool(unsafe {
-            GetSecurityDescriptorControl(self.descriptor.0, &mut control, &mut revision)
-        })?;
-        let parts = DACL_SECURITY_INFORMATION
-            | match control & SE_DACL_PROTECTED {
-                0 => UNPROTECTED_DACL_SECURITY_INFORMATION,
-                _ => PROTECTED_DACL_SECURITY_INFORMATION,
-            };
-        // SAFETY: the handle is open, and the only part to set is the ACL of our descriptor.
-        check_code(unsafe {
-            SetSecurityInfo(
-                file.as_raw_handle(),
-                SE_FILE_OBJECT,
-                parts,
-                null_mut(),
-                null_mut(),
-                self.acl,
-                null(),
-            )
+            SetKernelObjectSecurity(handle, DACL_SECURITY_INFORMATION, self.descriptor.0)
         })
     }
 }

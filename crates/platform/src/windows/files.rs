@@ -8,7 +8,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::windows::fs::OpenOptionsExt;
-use std::os::windows::io::FromRawHandle;
+use std::os::windows::io::{AsRawHandle, FromRawHandle};
 use std::path::{Component, Path, PathBuf, Prefix};
 use std::ptr::null_mut;
 
@@ -17,8 +17,9 @@ use windows_sys::Win32::Foundation::{
     GENERIC_READ, GENERIC_WRITE, INVALID_HANDLE_VALUE,
 };
 use windows_sys::Win32::Storage::FileSystem::{
-    CREATE_NEW, CreateDirectoryW, CreateFileW, FILE_FLAG_BACKUP_SEMANTICS,
-    FILE_FLAG_OPEN_REPARSE_POINT, FILE_SHARE_DELETE, FILE_SHARE_READ, FILE_SHARE_WRITE, WRITE_DAC,
+    BY_HANDLE_FILE_INFORMATION, CREATE_NEW, CreateDirectoryW, CreateFileW,
+    FILE_FLAG_BACKUP_SEMANTICS, FILE_FLAG_OPEN_REPARSE_POINT, FILE_SHARE_DELETE, FILE_SHARE_READ,
+    FILE_SHARE_WRITE, GetFileInformationByHandle, WRITE_DAC,
 };
 
 use super::descriptor::Descriptor;
@@ -26,14 +27,23 @@ use super::win32::{check_bool, to_wide_path};
 use crate::access::Visibility;
 use crate::paths::parent_dir;
 
-/// The identity of a file, which is the same through every symbolic link.
+/// The identity of a file, which is the same through every link.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileId(PathBuf);
+pub struct FileId {
+    volume: u32,
+    index: [u32; 2],
+}
 
 impl FileId {
     /// Follows links.
     pub fn of(path: &Path) -> io::Result<Self> {
-        path.canonicalize().map(Self)
+        let mut options = OpenOptions::new();
+        let file = options.access_mode(0).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)?;
+        let mut found = BY_HANDLE_FILE_INFORMATION::default();
+        // SAFETY: the handle is open, and `found` is writable.
+        check_bool(unsafe { GetFileInformationByHandle(file.as_raw_handle(), &mut found) })?;
+        let index = [found.nFileIndexHigh, found.nFileIndexLow];
+        Ok(Self { volume: found.dwVolumeSerialNumber, index })
     }
 }
 

@@ -3,9 +3,7 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::windows::ffi::OsStrExt;
-use std::path::Path;
-
-use crate::paths::parent_dir;
+use std::path::{Component, Path, Prefix};
 
 /// The longest path that every call takes without the prefix `\\?\`.
 const PLAIN_PATH_LEN_MAX: usize = 247;
@@ -30,13 +28,20 @@ pub(super) fn to_wide(text: impl AsRef<OsStr>) -> io::Result<Vec<u16>> {
     Ok(wide)
 }
 
-/// Like [`to_wide`], for a path of any length in an existing directory.
+/// Like [`to_wide`], for a path of any length.
 pub(super) fn to_wide_path(path: &Path) -> io::Result<Vec<u16>> {
     let path = std::path::absolute(path)?;
-    match path.file_name() {
-        Some(name) if path.as_os_str().len() > PLAIN_PATH_LEN_MAX => {
-            to_wide(parent_dir(&path).canonicalize()?.join(name))
-        }
-        _ => to_wide(path),
+    let mut wide = to_wide(&path)?;
+    if path.as_os_str().len() > PLAIN_PATH_LEN_MAX
+        && let Some(Component::Prefix(prefix)) = path.components().next()
+    {
+        let (old, new) = match prefix.kind() {
+            Prefix::Disk(_) => ("", r"\\?\"),
+            Prefix::DeviceNS(_) => (r"\\.\", r"\\?\"),
+            Prefix::UNC(..) => (r"\\", r"\\?\UNC\"),
+            _ => return Ok(wide),
+        };
+        wide.splice(..old.len(), new.encode_utf16());
     }
+    Ok(wide)
 }
