@@ -29,9 +29,15 @@ pub const SESSION_FILE: &str = "CONCLAVE_SESSION_FILE";
 pub const RECOVERY_FILE: &str = "CONCLAVE_RECOVERY_FILE";
 
 /// The message for a program without any setting that leads to a cluster.
-pub const NO_SETTINGS: &str = "no cluster is configured; set CONCLAVE_ENDPOINTS, CONCLAVE_DOMAIN_ID, \
+pub const NO_SETTINGS: &str = if cfg!(target_os = "linux") {
+    "no cluster is configured; set CONCLAVE_ENDPOINTS, CONCLAVE_DOMAIN_ID, \
     CONCLAVE_CA_CERT, CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY. To try Conclave, run \
-    `conclave dev --exec bash`, which starts a throw-away cluster and opens a shell with these variables";
+    `conclave dev --exec bash`, which starts a throw-away cluster and opens a shell with these variables"
+} else {
+    "no cluster is configured; set CONCLAVE_ENDPOINTS, CONCLAVE_DOMAIN_ID, CONCLAVE_CA_CERT, \
+    CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY. With a token from an operator, \
+    `conclave certificate enrol` writes these variables to a file, and says how to load it"
+};
 
 /// Parses the value of [`ENDPOINTS`]. The list may be empty.
 pub fn parse_endpoints(text: &str) -> Result<Vec<Endpoint>, EndpointError> {
