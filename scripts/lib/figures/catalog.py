@@ -54,11 +54,9 @@ TABLES = {
     "operations": Tables("measure/operations"),
     "xks": Tables("measure/xks"),
     "kmip": Tables("measure/kmip"),
-    "kmip-pages": Tables("measure/kmip-pages"),
     "pkcs11": Tables("measure/pkcs11"),
     "key-journal": Tables("measure/key-journal"),
     "failover": Tables("soak/failover", ("limits",)),
-    "churn": Tables("soak/churn", ("limits",)),
     "distance": Tables("soak/distance", ("limits", "nodes", "far nodes"), worst_by="round trip, ms"),
     "partitions": Tables("soak/partitions", ("limits", "shape", "victim", "terms", "log lines"), worst_by="nodes"),
     "region-distance": Tables("soak/regions/distance", ("limits",)),
@@ -66,17 +64,18 @@ TABLES = {
     "promotion": Tables("soak/regions/promotion", ("limits",)),
     "lossless": Tables("soak/regions/lossless", ("limits",)),
     "large-promotion": Tables("soak/regions/large", ("limits",)),
-    "links": Tables("soak/links", ("limits",)),
     "nodes": Tables("measure/nodes"),
     "keys": Tables("measure/keys"),
     "many-keys": Tables("measure/many-keys"),
-    "audit-history": Tables("measure/audit-history"),
     "audit-archive": Tables("measure/audit-archive"),
-    "audit-search": Tables("measure/audit-search"),
-    "accounts": Tables("measure/accounts"),
-    "console": Tables("measure/console"),
 }
-PARTS = [COMPARE_PART, *(tables.part for tables in TABLES.values())]
+# These parts fail beyond their limits, and the page states only those.
+WITHOUT_TABLE = [
+    *(f"measure/{name}" for name in ("audit-history", "audit-search", "accounts", "console", "kmip-pages")),
+    "soak/links",
+    "soak/churn",
+]
+PARTS = [COMPARE_PART, *(tables.part for tables in TABLES.values()), *WITHOUT_TABLE]
 
 
 def describe_binary(results: Results) -> str:
