@@ -1,4 +1,4 @@
-# A tag such as v1.2.3 builds a draft release. No job has a signing key: docs/guides/install.md says how a maintainer
+# A tag such as v1.2.3 builds a draft release. No job has a signing key: docs/CONTRIBUTING.md says how a maintainer
 # signs and publishes the draft.
 name: Release
 
