@@ -24,6 +24,7 @@ use conclave_store::{
     BatchBuilder, Outcome, PushError, RegisteredSession, Rejection, TxnBody, TxnId,
 };
 
+use super::adaptive::AdaptiveBatching;
 use super::outcome::{ProposeError, TxnOutcome};
 use crate::types::RaftId;
 
@@ -41,8 +42,6 @@ const BATCH_DELAY_PER_TXN: Duration = Duration::from_micros(100);
 /// The nodes count as distant after this many batches in a row above [`BATCH_DELAY_MAX`]. Load makes
 /// single batches slow too, and smaller batches would then add to the load.
 const SLOW_BATCHES_MIN: u32 = 8;
-/// The longest wait of [`AdaptiveBatching`].
-const ADAPTIVE_WAIT_MAX: Duration = Duration::from_millis(4);
 /// A batch without a response is proposed again after this time. Most leader failures are detected
 /// sooner.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -263,7 +262,7 @@ impl<T> Batcher<T> {
 
     fn next_batch_at(&self) -> Instant {
         let batch_deadline = match self.in_flight {
-            0 => self.adaptive.until,
+            0 => self.adaptive.due_at(),
             _ => self.last_sent + self.batch_delay(),
         };
         batch_deadline.max(self.not_before)
@@ -360,39 +359,6 @@ impl<T> Batcher<T> {
     }
 }
 
-/// Decides how many txns to wait for while no batch is in flight.
-///
-/// A client that gets a response usually sends its next request at once. So the next batch waits
-/// for as many txns as were outstanding before. The wait ends after twice the latency of the last
-/// batch, or after [`ADAPTIVE_WAIT_MAX`].
-struct AdaptiveBatching {
-    expected: usize,
-    /// The highest number of outstanding txns since the last response.
-    peak: usize,
-    until: Instant,
-}
-
-impl AdaptiveBatching {
-    fn new(now: Instant) -> Self {
-        Self { expected: 0, peak: 0, until: now }
-    }
-
-    /// Records the number of txns that are queued or in flight.
-    fn record_outstanding(&mut self, outstanding: usize) {
-        self.peak = self.peak.max(outstanding);
-    }
-
-    fn record_response(&mut self, sent: Instant, now: Instant) {
-        self.expected = std::mem::take(&mut self.peak);
-        self.until = now + ADAPTIVE_WAIT_MAX.min(now.saturating_duration_since(sent) * 2);
-    }
-
-    /// Whether the expected txns have arrived, or the wait is over.
-    fn is_complete(&self, waiting: usize, now: Instant) -> bool {
-        self.expected <= waiting || self.until <= now
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -411,30 +377,5 @@ mod tests {
         }
         assert!(delay_after(BATCH_DELAY_MAX * 4) < BATCH_DELAY_MAX);
         assert_eq!(delay_after(BATCH_DELAY_MAX / 2), BATCH_DELAY_MAX);
-    }
-
-    #[test]
-    fn a_batch_waits_briefly_for_the_clients_of_the_last_batch() {
-        let began = Instant::now();
-        let mut adaptive = AdaptiveBatching::new(began);
-        assert!(adaptive.is_complete(1, began), "no transaction is expected at first");
-        let after = |micros| began + Duration::from_micros(micros);
-
-        adaptive.record_outstanding(3);
-        adaptive.record_outstanding(8);
-        adaptive.record_outstanding(5);
-        adaptive.record_response(began, after(500));
-        assert!(!adaptive.is_complete(7, after(500)));
-        assert!(adaptive.is_complete(8, after(500)), "all are back");
-        assert!(adaptive.is_complete(1, after(1_500)), "twice as long as the batch took");
-
-        adaptive.record_outstanding(1);
-        adaptive.record_response(after(2_000), after(90_000));
-        assert!(adaptive.is_complete(1, after(90_000)), "a single client never waits");
-
-        adaptive.record_outstanding(9);
-        adaptive.record_response(after(2_000), after(90_000));
-        assert!(!adaptive.is_complete(8, after(93_000)));
-        assert!(adaptive.is_complete(1, after(94_000)), "however long the batch took");
     }
 }

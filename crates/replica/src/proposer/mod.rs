@@ -6,6 +6,7 @@
 //! connects the batcher with the callers, the leader and the clock. An outcome arrives in the
 //! leader's response, or as a `ProposerEvent` from this node's own apply.
 
+mod adaptive;
 mod batcher;
 mod outcome;
 
