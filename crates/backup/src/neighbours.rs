@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use conclave_neighbour::{DEADLINE, Neighbour};
+use conclave_planted_bugs::Bug;
 use tokio::sync::oneshot;
 
 /// How long a node waits for one call. It reports the call much earlier, after [`DEADLINE`], but a
@@ -34,6 +35,9 @@ pub(crate) async fn call<T: Send + 'static>(
     wait_max: Duration,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
+    if Bug::BackupCallBlocks.is_active() {
+        return Ok(work());
+    }
     let (send, result) = oneshot::channel();
     let deadline = DEADLINE.min(wait_max);
     match neighbour.call_within(deadline, move || drop(send.send(work()))).await {

@@ -45,6 +45,8 @@ pub enum Bug {
     LeaderCountedUnsynced,
     /// A follower's early commit counts the copies of an entry of an earlier term.
     EarlierTermCounted,
+    /// A serving thread calls the backup directory, and so hangs with its mount.
+    BackupCallBlocks,
 }
 
 impl Bug {
