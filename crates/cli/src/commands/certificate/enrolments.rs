@@ -3,10 +3,13 @@
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::enrolments::{Enrolment, Enrolments, OpenToken};
 use conclave_inspect::enrolments;
-use serde_json::Value;
+use conclave_proto::CertificateState;
+use conclave_proto::v1::CertificateInfo;
+use serde_json::{Value, json};
 
 use crate::app::App;
 use crate::commands::status::caller_account;
+use crate::error::CliError;
 use crate::output::printable;
 
 /// A list beside the result of a command that has succeeded. If the list cannot be read, the note
@@ -92,6 +95,28 @@ impl Note {
             }
             Err(error) => Self::unknown("the open enrolment tokens", error.name()),
         }
+    }
+
+    /// The certificates of `principal` that still work, although `revoked` have ended.
+    pub(super) fn of_other_certificates(
+        principal: &str,
+        inventory: Result<Vec<CertificateInfo>, CliError>,
+        revoked: &[String],
+    ) -> Self {
+        let mut others = match inventory {
+            Ok(inventory) => inventory,
+            Err(error) => {
+                let subject = format!("the other certificates of {principal}");
+                return Self::unknown(&subject, error.name());
+            }
+        };
+        others.retain(|it| it.kind == "client" && it.name == principal);
+        others.retain(|it| it.is_in(CertificateState::Valid) && !revoked.contains(&it.serial));
+        let heading = format!(
+            "Other certificates of {principal} still work. To stop those that may have leaked too:"
+        );
+        let command = |serial| format!("conclave certificate revoke {}", printable(serial));
+        Self::of_lines(&heading, others.iter().map(|it| (command(&it.serial), json!(it.serial))))
     }
 
     pub(crate) fn of_tokens(tokens: &[OpenToken]) -> Self {

@@ -70,8 +70,10 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     // A caller who revokes their own certificate can list nothing afterwards.
     let is_own = kind == "client" && name == own.name();
     let mut enrolled = Note::default();
+    let mut inventory = Ok(Vec::new());
     if is_own {
         enrolled = Note::enrolled_with_consent_of(app, &name).await;
+        inventory = fetch_inventory(app).await;
     }
     let request = RevokeCertificateRequest {
         kind: kind.clone(),
@@ -88,13 +90,19 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     }
     if kind == "client" && !is_own {
         enrolled = Note::enrolled_with_consent_of(app, &name).await;
+        inventory = fetch_inventory(app).await;
     }
+    let others = match kind.as_str() {
+        "client" => Note::of_other_certificates(&name, inventory, &revoked.revoked_serials),
+        _ => Note::default(),
+    };
     let json = json!({
         "enrolled_principals": enrolled.json,
         "omits_other_accounts": enrolled.omits_accounts,
         "kind": kind,
         "name": name,
         "revoked_serials": revoked.revoked_serials,
+        "other_serials": others.json,
         "deleted_access_keys": revoked.deleted_access_keys,
         "older_access_keys": revoked.older_access_keys,
         "machine_serials": revoked.machine_serials,
@@ -103,7 +111,7 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     });
     app.show(&with_meta(json, &reply), |out| {
         write_result(out, &owner, revoked)?;
-        write!(out, "{}", enrolled.text)
+        write!(out, "{}{}", others.text, enrolled.text)
     })?;
     for warning in warnings {
         app.print_warning(&format!("warning: {}", printable(&warning)));

@@ -46,6 +46,7 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
     let revoked = succeed(&cluster, &format!("certificate revoke {serial} --reason leak"));
     assert_eq!(revoked["revoked_serials"], json!([serial]));
     assert_eq!(revoked["deleted_access_keys"], json!([access_key]));
+    assert_eq!(revoked["other_serials"], json!([]));
     assert_fails(key_user("access-key list"), 1, "is revoked");
     for line in ["status", "doctor"] {
         assert_fails(key_user(line), 1, "refuses your client certificate");
@@ -55,8 +56,10 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
     for out in ["spare", "unused"] {
         succeed(&cluster, &format!("pki issue client key-user --dir pki --days 7 --out {out}"));
     }
+    json(&mut command_as(&cluster, "spare/key-user", "access-key list")).unwrap();
     let revoked = succeed(&cluster, "certificate revoke --file unused/key-user.pem");
     assert_eq!(revoked["warnings"], json!([]));
+    assert_eq!(revoked["other_serials"], json!([serial_in(&cluster, "spare/key-user.pem")]));
     assert_fails(command_as(&cluster, "unused/key-user", "access-key list"), 1, "is revoked");
     json(&mut command_as(&cluster, "spare/key-user", "access-key list")).unwrap();
 
