@@ -29,6 +29,17 @@ pub trait KeyService: Send + Sync + 'static {
         request: Request,
     ) -> impl Future<Output = Result<ExecutedRequest, RequestError>> + Send;
 
+    /// Like [`Self::execute`], for a joined call. The last call of a message starts the commit of all.
+    fn execute_joined(
+        &self,
+        caller: &Caller,
+        age: Duration,
+        request: Request,
+        _is_last: bool,
+    ) -> impl Future<Output = Result<ExecutedRequest, RequestError>> + Send {
+        self.execute(caller, age, request)
+    }
+
     /// Counts the message of a batch towards the memory of `principal`. Refuses instead of waiting,
     /// because an unread message would block the other calls of its connection.
     fn reserve_batch_bytes(

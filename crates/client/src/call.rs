@@ -82,6 +82,8 @@ pub struct Client {
     probe_timeout: Option<Duration>,
     pub(crate) allow_sealed: bool,
     is_balanced: bool,
+    /// Calls of a balanced client with the same turn go to the same node. By default, each call has its own.
+    pub(crate) turn: Option<usize>,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
     on_unsaved: Option<UnsavedObserver>,
@@ -177,6 +179,7 @@ impl Client {
             probe_timeout: None,
             allow_sealed: false,
             is_balanced: false,
+            turn: None,
             only_open: false,
             on_failure: None,
             on_unsaved: None,

@@ -115,7 +115,7 @@ pub use histogram::Histogram;
 pub use history::{HistoryCopy, HistorySurvey};
 pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
-pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome};
+pub use proposer::{Arrival, ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome};
 pub use readiness::Readiness;
 pub use replica::{
     FollowerProgress, PollOutcome, Replica, ReplicaStatus, SnapshotFile, StartError,

@@ -58,8 +58,9 @@ impl JoinedCalls<'_> {
         let mut results: Vec<Option<JoinedResult>> = vec![None; calls.len()];
         let all_calls = async {
             let mut running = FuturesUnordered::new();
+            let len = calls.len();
             for (index, call) in calls.into_iter().enumerate() {
-                running.push(self.run_call(service, &slice, index, call));
+                running.push(self.run_call(service, &slice, Position { index, len }, call));
             }
             let mut deadline: Option<Instant> = None;
             loop {
@@ -85,17 +86,17 @@ impl JoinedCalls<'_> {
         &self,
         service: &impl KeyService,
         slice: &TimeSlice,
-        index: usize,
+        position: Position,
         encoded: Vec<u8>,
     ) -> (usize, JoinedResult) {
-        let result = pin!(self.execute_call(service, index, encoded));
-        (index, slice.run(result).await.unwrap_or_else(failure))
+        let result = pin!(self.execute_call(service, position, encoded));
+        (position.index, slice.run(result).await.unwrap_or_else(failure))
     }
 
     async fn execute_call(
         &self,
         service: &impl KeyService,
-        index: usize,
+        Position { index, len }: Position,
         encoded: Vec<u8>,
     ) -> Result<JoinedResult, RequestError> {
         if index > 0 {
@@ -113,13 +114,20 @@ impl JoinedCalls<'_> {
             user_agent: meta.user_agent.or_else(|| self.caller.user_agent.clone()),
             ..self.caller.clone()
         };
-        let executed = service.execute(&caller, meta.age, request).await?;
+        let executed = service.execute_joined(&caller, meta.age, request, index + 1 == len).await?;
         let revision = revision_text(&executed.domain, executed.revision);
         let body = encode(executed.response)?;
         let message =
             if aws_region.is_some() { AwsResponse { body }.encode_to_vec() } else { body };
         Ok(JoinedResult { message, error: None, revision })
     }
+}
+
+/// The place of a call in its message.
+#[derive(Clone, Copy)]
+struct Position {
+    index: usize,
+    len: usize,
 }
 
 /// A parsed `JoinedCall`.

@@ -20,7 +20,8 @@ impl Client {
             None if self.is_balanced => {
                 let nodes = self.nodes.list.iter();
                 let distances: Vec<_> = nodes.map(|node| node.health().distance()).collect();
-                order_nodes(&distances, self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed))
+                let next_turn = || self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed);
+                order_nodes(&distances, self.turn.unwrap_or_else(next_turn))
             }
             None => (0..count).map(|offset| (preferred + offset) % count).collect(),
         }

@@ -3,10 +3,15 @@
 //! Each call goes through the ordinary retry loop, with its own request id, timeout and error. Only
 //! its first attempt may share a message with other calls to the same node. A retry travels alone,
 //! so a call that a node has given up delays no neighbour again.
+//!
+//! The calls form *groups*, whose size follows the load (`demand.rs`). A group fills the queue of one
+//! node (`queue.rs`), and the next group goes to the next near node.
 
+mod demand;
 mod queue;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use conclave_proto::joined::{AWS_METHOD, is_joinable, joinable_operation};
@@ -14,10 +19,12 @@ use conclave_proto::v1::{AwsRequest, AwsResponse};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use memchr::memmem;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
 use tonic::Request;
 
+use self::demand::Demand;
 use self::queue::{Attempt, NodeQueue};
 use crate::attempt::ATTEMPT_AGE_MS;
 use crate::call::Client;
@@ -44,15 +51,44 @@ const SLOW_MARKS: [&[u8]; 3] = [b"RSAES_", b"alias/aws/", br"alias\/aws\/"];
 #[derive(Clone)]
 pub struct JoiningClient {
     client: Client,
+    groups: Arc<Groups>,
+}
+
+struct Groups {
     /// In the order of the endpoints.
-    queues: Arc<[Arc<NodeQueue>]>,
+    queues: Vec<Arc<NodeQueue>>,
+    /// The number of groups that have left, which selects the node for the next group.
+    departures: Arc<AtomicUsize>,
+    demand: Mutex<Demand>,
+}
+
+/// Counts towards the demand until it is dropped.
+struct RunningCall<'a> {
+    demand: &'a Mutex<Demand>,
+    group_len: usize,
+}
+
+impl<'a> RunningCall<'a> {
+    fn begin(demand: &'a Mutex<Demand>) -> Self {
+        let group_len = demand.lock().begin_call(Instant::now().into_std());
+        Self { demand, group_len }
+    }
+}
+
+impl Drop for RunningCall<'_> {
+    fn drop(&mut self) {
+        self.demand.lock().end_call();
+    }
 }
 
 impl JoiningClient {
     /// Joins the calls that go through the new value.
     pub fn new(client: Client) -> Self {
-        let queues = client.endpoints().map(|_| Arc::new(NodeQueue::new())).collect();
-        Self { client, queues }
+        let departures = Arc::new(AtomicUsize::new(0));
+        let new_queue = |_| Arc::new(NodeQueue::new(Arc::clone(&departures)));
+        let queues = client.endpoints().map(new_queue).collect();
+        let demand = Mutex::new(Demand::new(Instant::now().into_std()));
+        Self { client, groups: Arc::new(Groups { queues, departures, demand }) }
     }
 
     /// The client for single calls.
@@ -62,7 +98,7 @@ impl JoiningClient {
 
     /// See [`Client::on_unsaved_change`]. No change is ever joined.
     pub fn on_unsaved_change(&self, observer: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { client: self.client.on_unsaved_change(observer), queues: Arc::clone(&self.queues) }
+        Self { client: self.client.on_unsaved_change(observer), groups: Arc::clone(&self.groups) }
     }
 
     /// Like [`Client::call_aws`], under `request_id`.
@@ -79,7 +115,7 @@ impl JoiningClient {
             return client.call_aws(request).await;
         }
         let started = Instant::now();
-        let reply = self.call(&client, AWS_METHOD, request.encode_to_vec().into()).await?;
+        let reply = self.call(client, AWS_METHOD, request.encode_to_vec().into()).await?;
         decode_reply(CallKind::Write, started, reply)
     }
 
@@ -96,31 +132,37 @@ impl JoiningClient {
         if !is_joinable(method) || request.len() > PLAINTEXT_BYTES_MAX {
             return Err(request);
         }
-        Ok(self.call(&self.client, method, request.into()))
+        Ok(self.call(self.client.clone(), method, request.into()))
     }
 
-    fn call<'a>(
-        &'a self,
-        client: &'a Client,
+    fn call(
+        &self,
+        mut client: Client,
         method: &'static str,
         message: Bytes,
-    ) -> BoxFuture<'a, EncodedReply> {
+    ) -> BoxFuture<'_, EncodedReply> {
         async move {
             let is_slow = SLOW_MARKS.iter().any(|mark| memmem::find(&message, mark).is_some());
             // Only the holder of a certificate may send a batch.
             let first_certificate = client.certificate_hash().filter(|_| !is_slow);
+            let running = first_certificate.map(|_| RunningCall::begin(&self.groups.demand));
+            let group_len = running.as_ref().map_or(1, |running| running.group_len);
+            client.turn = (group_len > 1).then(|| self.groups.departures.load(Ordering::Relaxed));
             let send = |endpoint: &Endpoint, channel: AttemptChannel, request: Request<Bytes>| {
                 // After a replacement, the certificate of `channel` is uncertain.
                 let certificate = first_certificate.filter(|first| {
-                    !request.metadata().contains_key(ATTEMPT_AGE_MS)
+                    group_len > 1
+                        && !request.metadata().contains_key(ATTEMPT_AGE_MS)
                         && client.certificate_hash() == Some(*first)
                 });
                 let node = client.endpoints().position(|known| known == endpoint);
-                let queue = node.map(|node| Arc::clone(&self.queues[node]));
+                let queue = node.map(|node| Arc::clone(&self.groups.queues[node]));
                 let attempt = Attempt { method, channel, request };
                 async move {
                     match queue.zip(certificate) {
-                        Some((queue, certificate)) => queue.send(attempt, certificate).await,
+                        Some((queue, certificate)) => {
+                            queue.send(attempt, certificate, group_len).await
+                        }
                         None => attempt.send_alone().await,
                     }
                 }

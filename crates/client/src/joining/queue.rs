@@ -1,11 +1,10 @@
 //! The attempts that are on their way to one node.
 //!
-//! An attempt leaves at once while a *slot* is free. Otherwise it waits, and all waiting attempts
-//! leave together when a slot becomes free. So batches grow with the load, and an idle agent adds no
-//! delay.
+//! The waiting attempts leave together once their group is full, or after [`WAIT_MAX`].
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use futures::future::join_all;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Request, Response, Status};
 
@@ -26,9 +25,7 @@ use crate::channel::{AttemptChannel, SendGate};
 use crate::limits::REQUEST_BYTES_MAX;
 
 const BATCH_PATH: &str = "/conclave.v1.Aws/CallJoined";
-/// The node can decide one message while the other waits for its commit.
-const SLOTS: usize = 2;
-/// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls.
+/// The longest wait for a group to fill. It bounds what a drop of the load adds to a call.
 const WAIT_MAX: Duration = Duration::from_millis(3);
 /// After a node has lacked the method, calls travel alone for this long.
 const OLD_NODE_PAUSE: Duration = Duration::from_secs(10);
@@ -74,10 +71,16 @@ impl Attempt {
 }
 
 pub(super) struct NodeQueue {
-    slots: Semaphore,
-    /// While an attempt waits here, one task in [`NodeQueue::dispatch`] waits for a slot.
-    waiting: Mutex<Vec<Waiter>>,
+    group: Mutex<Option<Group>>,
+    /// Counts the groups that have left this queue and the queues of the other nodes.
+    departures: Arc<AtomicUsize>,
     joins_from: Mutex<Instant>,
+}
+
+struct Group {
+    waiters: Vec<Waiter>,
+    /// Hands the waiters to the task in [`NodeQueue::dispatch`].
+    dispatcher: oneshot::Sender<Vec<Waiter>>,
 }
 
 struct Waiter {
@@ -94,9 +97,8 @@ enum Outcome {
 }
 
 impl NodeQueue {
-    pub(super) fn new() -> Self {
-        let joins_from = Mutex::new(Instant::now());
-        Self { slots: Semaphore::new(SLOTS), waiting: Mutex::default(), joins_from }
+    pub(super) fn new(departures: Arc<AtomicUsize>) -> Self {
+        Self { group: Mutex::default(), departures, joins_from: Mutex::new(Instant::now()) }
     }
 
     /// Returns what the node would have answered to the attempt alone.
@@ -104,17 +106,15 @@ impl NodeQueue {
         self: Arc<Self>,
         attempt: Attempt,
         certificate: [u8; 32],
+        group_len: usize,
     ) -> AttemptResult {
-        let slot = self.slots.try_acquire().ok();
         let is_paused = Instant::now() < *self.joins_from.lock();
-        if slot.is_some() || is_paused {
+        if is_paused {
+            self.departures.fetch_add(1, Ordering::Relaxed);
             return attempt.send_alone().await;
         }
         let (outcome, receiver) = oneshot::channel();
-        if self.enqueue(Waiter { attempt: Box::new(attempt), certificate, outcome }) == 1 {
-            // A task of its own, because any caller may leave before its neighbours.
-            tokio::spawn(Arc::clone(&self).dispatch());
-        }
+        self.enqueue(Waiter { attempt: Box::new(attempt), certificate, outcome }, group_len);
         match receiver.await {
             Ok(Outcome::Ended(result)) => result,
             Ok(Outcome::Returned(attempt)) => attempt.send_alone().await,
@@ -122,16 +122,40 @@ impl NodeQueue {
         }
     }
 
-    /// Returns the number of waiters.
-    fn enqueue(&self, waiter: Waiter) -> usize {
-        let mut waiting = self.waiting.lock();
-        waiting.push(waiter);
-        waiting.len()
+    fn enqueue(self: &Arc<Self>, waiter: Waiter, group_len: usize) {
+        let mut open = self.group.lock();
+        let group = open.get_or_insert_with(|| {
+            let (dispatcher, closed) = oneshot::channel();
+            // A task of its own, because any caller may leave before its neighbours.
+            tokio::spawn(Arc::clone(self).dispatch(closed));
+            Group { waiters: Vec::new(), dispatcher }
+        });
+        group.waiters.push(waiter);
+        if group.waiters.len() >= group_len {
+            self.close(&mut open);
+        }
     }
 
-    async fn dispatch(self: Arc<Self>) {
-        let _slot = timeout(WAIT_MAX, self.slots.acquire()).await;
-        let waiters = std::mem::take(&mut *self.waiting.lock());
+    fn close(&self, open: &mut Option<Group>) {
+        if let Some(Group { waiters, dispatcher }) = open.take() {
+            self.departures.fetch_add(1, Ordering::Relaxed);
+            // The task is gone only if the runtime stops.
+            let _ = dispatcher.send(waiters);
+        }
+    }
+
+    async fn dispatch(self: Arc<Self>, mut closed: oneshot::Receiver<Vec<Waiter>>) {
+        let waiters = match timeout(WAIT_MAX, &mut closed).await {
+            Ok(waiters) => waiters.unwrap_or_default(),
+            Err(_) => {
+                let mut open = self.group.lock();
+                // The group may have just filled, and the open one is then the next group.
+                if closed.is_empty() {
+                    self.close(&mut open);
+                }
+                closed.try_recv().unwrap_or_default()
+            }
+        };
         let mut sending = Vec::new();
         for batch in pack(waiters) {
             sending.push(self.send_batch(batch));

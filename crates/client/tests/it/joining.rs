@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_client::{ClientError, JoiningClient, Reply};
+use conclave_proto::joined::CALLS_MAX;
 use conclave_proto::v1::{
     AwsRequest, AwsResponse, BatchError, JoinedCall, JoinedRequest, JoinedResponse, JoinedResult,
 };
@@ -16,55 +17,73 @@ use tonic::Code;
 
 use crate::common::{Call, Cluster, ScriptedResponse};
 
-/// The node never answers a single call with this request id.
+/// A node never answers a message that has a call with this request id.
 const STUCK: &str = "stuck";
 
-/// A client, and the messages that its node has received: the request ids of a batch with `+`
-/// between them, or the id of a single call. A retry ends with `!`.
+/// A client, and the messages that each of its nodes has received: the request ids of a batch with
+/// `+` between them, or the id of a single call. A retry ends with `!`.
 struct Scene {
     client: JoiningClient,
-    received: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<(usize, String)>>>,
 }
 
 impl Scene {
-    /// The node echoes single calls, and leaves batches to `respond`.
-    async fn new(respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
+    /// The nodes echo single calls, and leave batches to `respond`.
+    async fn new(nodes: usize, respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
         let cluster = Cluster::new("c1");
         let received = Arc::new(Mutex::new(Vec::new()));
-        let recorded = Arc::clone(&received);
-        let script = move |_, call: &Call| {
-            let mark = if call.attempt_age_ms.is_some() { "!" } else { "" };
-            if call.path == "/conclave.v1.Aws/CallJoined" {
-                let encoded = call.decode::<JoinedRequest>().calls;
+        let mut endpoints = Vec::new();
+        for node in 0..nodes {
+            let recorded = Arc::clone(&received);
+            let script = move |_, call: &Call| {
+                let is_joined = call.path == "/conclave.v1.Aws/CallJoined";
+                let encoded = if is_joined { call.decode::<JoinedRequest>().calls } else { vec![] };
                 let calls: Vec<_> =
                     encoded.iter().map(|it| JoinedCall::decode(it.as_slice()).unwrap()).collect();
                 let ids: Vec<_> = calls.iter().map(|it| it.request_id.as_str()).collect();
-                recorded.lock().push(ids.join("+") + mark);
-                return respond(calls);
-            }
-            recorded.lock().push(format!("{}{mark}", call.request_id));
-            match call.request_id.as_str() {
-                STUCK => ScriptedResponse::Silence,
-                _ => ScriptedResponse::of(&AwsResponse { body: call.decode::<AwsRequest>().body }),
-            }
-        };
-        let (node, _) = cluster.node_reading(script).await;
-        Self { client: JoiningClient::new(cluster.client(&[&node], 30_000)), received }
+                let ids = if is_joined { ids.join("+") } else { call.request_id.clone() };
+                let mark = if call.attempt_age_ms.is_some() { "!" } else { "" };
+                recorded.lock().push((node, format!("{ids}{mark}")));
+                if ids.contains(STUCK) {
+                    ScriptedResponse::Silence
+                } else if is_joined {
+                    respond(calls)
+                } else {
+                    ScriptedResponse::of(&AwsResponse { body: call.decode::<AwsRequest>().body })
+                }
+            };
+            endpoints.push(cluster.node_reading(script).await.0);
+        }
+        let client = cluster.client(&Vec::from_iter(&endpoints), 30_000).balanced();
+        Self { client: JoiningClient::new(client), received }
     }
 
-    /// Fills both slots with calls that never end, so that further calls are joined.
     async fn busy(respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
-        let scene = Self::new(respond).await;
-        for _ in 0..2 {
-            let client = scene.client.clone();
+        Self::new(1, respond).await.with_stuck_calls().await
+    }
+
+    /// Begins so many calls that never end, that further calls form the largest groups.
+    async fn with_stuck_calls(self) -> Self {
+        let count = 4 * CALLS_MAX;
+        for _ in 0..count {
+            let client = self.client.clone();
             let stuck = request("Encrypt", "");
             tokio::spawn(async move { client.call_aws(STUCK.parse().unwrap(), stuck).await });
         }
-        while scene.received.lock().len() < 2 {
+        let mut arrived = 0;
+        while arrived < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
+            arrived += self.take_received().concat().matches(STUCK).count();
         }
-        scene.take_received();
-        scene
+        self
+    }
+
+    /// Encrypts without a yield, so that all calls begin before a timer can end a group.
+    async fn encrypt_at_once(&self, count: usize, body: &str) {
+        let call = |_| Box::pin(unconstrained(self.call("a", request("Encrypt", body))));
+        let mut calls: Vec<_> = (0..count).map(call).collect();
+        assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+        assert!(join_all(calls).await.iter().all(Result::is_ok));
     }
 
     /// Encrypts concurrently. Each call has its request id as its body.
@@ -78,7 +97,7 @@ impl Scene {
     }
 
     fn take_received(&self) -> Vec<String> {
-        let mut received = std::mem::take(&mut *self.received.lock());
+        let mut received = Vec::from_iter(self.received.lock().drain(..).map(|(_, ids)| ids));
         received.sort();
         received
     }
@@ -120,7 +139,7 @@ fn echo(calls: Vec<JoinedCall>) -> ScriptedResponse {
 
 #[tokio::test]
 async fn an_idle_client_joins_nothing() {
-    let scene = Scene::new(echo).await;
+    let scene = Scene::new(1, echo).await;
     assert_eq!(scene.encrypt(&["a", "b"]).await, ["a", "b"]);
     assert_eq!(scene.take_received(), ["a", "b"]);
 }
@@ -157,15 +176,23 @@ async fn changes_and_large_or_slow_calls_travel_alone() {
 async fn a_batch_stays_within_the_limits_of_a_node() {
     let scene = Scene::busy(echo).await;
     for (len, bytes, expected) in [(130, 1, [2, 128]), (10, 16_000, [2, 8])] {
-        let body = " ".repeat(bytes);
-        let call = |_| Box::pin(unconstrained(scene.call("a", request("Encrypt", &body))));
-        let mut calls: Vec<_> = (0..len).map(call).collect();
-        // The test does not yield here, so all calls wait before the first batch can leave.
-        assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
-        join_all(calls).await;
+        scene.encrypt_at_once(len, &" ".repeat(bytes)).await;
         let sizes: Vec<_> = scene.take_received().iter().map(|it| it.split('+').count()).collect();
         assert_eq!(sizes, expected);
     }
+}
+
+#[tokio::test]
+async fn a_group_goes_to_one_node_and_the_next_group_to_another() {
+    let scene = Scene::new(3, echo).await.with_stuck_calls().await;
+    scene.encrypt_at_once(2 * CALLS_MAX + 2, "").await;
+    let received = scene.received.lock();
+    let mut sizes = [0; 3];
+    for (node, ids) in received.iter() {
+        sizes[*node] += ids.split('+').count();
+    }
+    sizes.sort_unstable();
+    assert_eq!((received.len(), sizes), (3, [2, CALLS_MAX, CALLS_MAX]));
 }
 
 #[tokio::test]
@@ -193,7 +220,7 @@ async fn a_caller_that_leaves_takes_no_neighbour_along() {
     assert_eq!(scene.take_received(), ["a+b"]);
 }
 
-/// Two calls take the slots. A third waits alone, and more make a batch.
+/// Three calls travel alone, and twenty make batches.
 #[tokio::test]
 async fn a_call_that_was_never_sent_has_a_known_outcome() {
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

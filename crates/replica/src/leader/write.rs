@@ -95,7 +95,10 @@ impl Core {
             None => Err(WriteError::Unavailable(
                 "this node does not know the proposed operation".into(),
             )),
-            Some(command::Op::Batch(batch)) => self.write_batch(batch, caller).await,
+            // An agent keeps its messages apart on purpose, so that they overlap in the nodes.
+            Some(command::Op::Batch(batch)) if !request.has_joined_calls => {
+                self.write_batch(batch, caller).await
+            }
             Some(op) => self.write_command(op, caller).await,
         };
         let result = match result {

@@ -18,13 +18,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use conclave_proto::peer::{self, propose_request};
+use conclave_proto::peer::{self, ProposeRequest, propose_request};
 use conclave_proto::store as proto;
 use conclave_store::{
     BatchBuilder, Outcome, PushError, RegisteredSession, Rejection, TxnBody, TxnId,
 };
 
-use super::adaptive::AdaptiveBatching;
+use super::adaptive::{AdaptiveBatching, Arrival};
 use super::outcome::{ProposeError, TxnOutcome};
 use crate::types::RaftId;
 
@@ -126,13 +126,18 @@ impl<T> Batcher<T> {
         self.waiting.push_back(QueuedTxn { body, deadline, ticket });
     }
 
+    /// Records how the txn that was just submitted has reached the node.
+    pub(super) fn record_arrival(&mut self, arrival: Arrival, now: Instant) {
+        self.adaptive.record_arrival(arrival, now);
+    }
+
     /// The next proposal for the leader, if one is due. `applied` returns this node's applied index
     /// and the last hash of its audit log.
     pub(super) fn next_proposal(
         &mut self,
         now: Instant,
         applied: impl FnOnce() -> (u64, [u8; 32]),
-    ) -> Option<(propose_request::Op, InFlight)> {
+    ) -> Option<(ProposeRequest, InFlight)> {
         self.adaptive.record_outstanding(self.sent.len() + self.waiting.len());
         if now < self.not_before {
             return None;
@@ -141,22 +146,24 @@ impl<T> Batcher<T> {
             let register =
                 proto::RegisterSession { raft_id: self.raft_id, nonce: self.nonce.to_vec() };
             let is_first = !std::mem::replace(&mut self.registering, true);
-            return is_first.then_some((
-                propose_request::Op::RegisterSession(register),
-                InFlight::Registration,
-            ));
+            let op = Some(propose_request::Op::RegisterSession(register));
+            let request = ProposeRequest { op, ..ProposeRequest::default() };
+            return is_first.then_some((request, InFlight::Registration));
         };
         if !self.may_send(now) {
             return None;
         }
         let (batch, txns) = self.fill_batch(session);
+        let has_joined_calls = self.adaptive.take_joined();
         if batch.is_empty() {
             return None;
         }
         self.in_flight += 1;
         self.last_sent = now;
         let (index, head) = applied();
-        Some((propose_request::Op::Batch(batch.finish(index, head)), InFlight::Batch(txns, now)))
+        let op = Some(propose_request::Op::Batch(batch.finish(index, head)));
+        let request = ProposeRequest { op, has_joined_calls, ..ProposeRequest::default() };
+        Some((request, InFlight::Batch(txns, now)))
     }
 
     /// When the queued txns become due without another event.

@@ -13,7 +13,7 @@ mod outcome;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_proto::peer::{self, ProposeRequest, propose_request, propose_response};
+use conclave_proto::peer::{self, ProposeRequest, propose_response};
 use conclave_store::TxnBody;
 use conclave_store::limits::MAX_OUTCOMES_PER_SESSION;
 use openraft::async_runtime::WatchReceiver;
@@ -27,6 +27,7 @@ use crate::histogram::Histogram;
 use crate::state_machine::ProposerEvent;
 use crate::tasks::{spawn_job, spawn_loop};
 
+pub use self::adaptive::Arrival;
 pub use self::outcome::{ProposeError, TxnOutcome};
 
 /// The limit for queued and in-flight txns. Further txns fail with [`ProposeError::Overloaded`].
@@ -75,6 +76,7 @@ impl Proposer {
         body: TxnBody,
         deadline: Instant,
         held: Option<QuotaGuard>,
+        arrival: Arrival,
     ) -> TxnResult {
         body.validate()?;
         let Ok(permit) = self.capacity.clone().try_acquire_owned() else {
@@ -82,7 +84,8 @@ impl Proposer {
             return Err(ProposeError::Overloaded);
         };
         let (reply, response) = oneshot::channel();
-        let submission = (body, deadline, Ticket { reply, _permit: permit, _held: held });
+        let ticket = Ticket { reply, _permit: permit, _held: held };
+        let submission = Submission { body, deadline, arrival, ticket };
         let began = Instant::now();
         self.submissions.send(submission).map_err(|_| ProposeError::Stopped)?;
         let result = response.await.unwrap_or(Err(ProposeError::OutcomeUnknown));
@@ -91,8 +94,20 @@ impl Proposer {
     }
 }
 
-/// A txn with its deadline.
-type Submission = (TxnBody, Instant, Ticket);
+/// A txn on its way to the proposer's task.
+struct Submission {
+    body: TxnBody,
+    deadline: Instant,
+    arrival: Arrival,
+    ticket: Ticket,
+}
+
+impl Submission {
+    fn submit_to(self, batcher: &mut Batcher<Ticket>) {
+        batcher.submit(self.body, self.deadline, self.ticket);
+        batcher.record_arrival(self.arrival, Instant::now());
+    }
+}
 
 /// The reply channel of one caller, and the caller's place among the `QUEUE_MAX` txns.
 struct Ticket {
@@ -128,7 +143,7 @@ async fn run(
                 batcher.finish(proposal, response, Instant::now());
             }
             submission = submitted.recv() => match submission {
-                Some((body, deadline, ticket)) => batcher.submit(body, deadline, ticket),
+                Some(submission) => submission.submit_to(&mut batcher),
                 None => break,
             },
             changed = metrics.changed() => match changed.map(|()| core.leader_id()) {
@@ -145,10 +160,10 @@ async fn run(
         submit_queued(&mut submitted, &mut batcher);
         core.applied.set_own_session(batcher.session());
         let applied = || core.applied.read(|it| (it.state.applied().0, it.state.head().hash));
-        while let Some((op, proposal)) = batcher.next_proposal(Instant::now(), applied) {
+        while let Some((request, proposal)) = batcher.next_proposal(Instant::now(), applied) {
             let (sender, response_sender) = (core.clone(), response_sender.clone());
             spawn_job(&core, "the sending of a proposal", async move {
-                let response = send_proposal(&sender, op).await;
+                let response = send_proposal(&sender, request).await;
                 if let (InFlight::Batch(..), None) = (&proposal, &response) {
                     sender.counters.propose_retries.increment();
                 }
@@ -165,8 +180,8 @@ async fn run(
 }
 
 fn submit_queued(queue: &mut mpsc::UnboundedReceiver<Submission>, batcher: &mut Batcher<Ticket>) {
-    while let Ok((body, deadline, ticket)) = queue.try_recv() {
-        batcher.submit(body, deadline, ticket);
+    while let Ok(submission) = queue.try_recv() {
+        submission.submit_to(batcher);
     }
 }
 
@@ -181,9 +196,8 @@ fn reply(core: &Core, batcher: &mut Batcher<Ticket>) {
 }
 
 /// Sends a proposal to the leader, without retries.
-async fn send_proposal(core: &Arc<Core>, op: propose_request::Op) -> Option<peer::Applied> {
-    let feature_level = core.applied.read(|content| content.state.feature_level());
-    let request = ProposeRequest { feature_level, op: Some(op) };
+async fn send_proposal(core: &Arc<Core>, mut request: ProposeRequest) -> Option<peer::Applied> {
+    request.feature_level = core.applied.read(|content| content.state.feature_level());
     match core.call_leader(request, BATCH_TIMEOUT).await {
         Ok(response) => match response.result {
             Some(propose_response::Result::Applied(applied)) => Some(applied),

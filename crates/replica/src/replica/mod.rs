@@ -48,7 +48,7 @@ use crate::counters::Counters;
 use crate::disk::FileError;
 use crate::history::{load_outlines, save_boundaries, stop_if_damaged};
 use crate::leader::{LeaderCallError, Unavailable};
-use crate::proposer::{ProposeError, Proposer, QuotaGuard, TxnOutcome};
+use crate::proposer::{Arrival, ProposeError, Proposer, QuotaGuard, TxnOutcome};
 use crate::readiness::Readiness;
 use crate::service::ReplicationService;
 use crate::startup_check::propose_checkpoint;
@@ -90,7 +90,7 @@ impl Replica {
         body: TxnBody,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<TxnOutcome, ProposeError>> {
-        self.propose_holding(body, deadline, None)
+        self.propose_holding(body, deadline, None, Arrival::Alone)
     }
 
     /// Like [`Self::propose`], and keeps `held` until the txn leaves the queue. A txn stays in the
@@ -100,12 +100,13 @@ impl Replica {
         body: TxnBody,
         deadline: Instant,
         held: Option<QuotaGuard>,
+        arrival: Arrival,
     ) -> BoxFuture<'_, Result<TxnOutcome, ProposeError>> {
         async move {
             if !self.core.readiness.wait_until_ready(deadline).await {
                 return Err(ProposeError::Unavailable);
             }
-            self.proposer.propose(body, deadline, held).await
+            self.proposer.propose(body, deadline, held, arrival).await
         }
         .boxed()
     }

@@ -111,7 +111,11 @@ pub(super) async fn check_state(core: &Arc<Core>, last_log_index: u64) {
 pub(crate) async fn propose_checkpoint(core: &Arc<Core>) -> bool {
     let checkpoint = Checkpoint { raft_id: core.own_id() };
     let op = Some(propose_request::Op::Checkpoint(checkpoint));
-    let request = ProposeRequest { feature_level: conclave_store::FEATURE_LEVEL, op };
+    let request = ProposeRequest {
+        feature_level: conclave_store::FEATURE_LEVEL,
+        op,
+        has_joined_calls: false,
+    };
     match core.call_leader(request, RPC_TIMEOUT).await {
         Ok(response) => matches!(response.result, Some(propose_response::Result::Applied(_))),
         Err(error) => {

@@ -22,7 +22,7 @@ use conclave_api::error::{RequestError, invalid, outcome_unknown, unavailable};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::Computation;
 use conclave_planted_bugs::Bug;
-use conclave_replica::{MembershipError, ProposeError, QuotaGuard, TxnOutcome};
+use conclave_replica::{Arrival, MembershipError, ProposeError, QuotaGuard, TxnOutcome};
 use conclave_seal::keyring::unknown_fields::keep_unknown_fields;
 use conclave_store::{LogIndex, Revision, TxnBody, member_change};
 
@@ -67,6 +67,7 @@ pub(crate) struct Sender<'a> {
     pub(crate) holder: QuotaHolder<'a>,
     /// Whether the decision can take many times longer than an Encrypt.
     pub(crate) is_costly: bool,
+    pub(crate) arrival: Arrival,
 }
 
 impl Sender<'_> {
@@ -116,6 +117,7 @@ pub(crate) async fn commit_decision<T>(
         Some(sender) => Some(Arc::new(COMMITS.take_turn(sender.holder).await?)),
         None => None,
     };
+    let arrival = sender.map_or(Arrival::Alone, |sender| sender.arrival);
     let mut long_turn = None;
     let mut attempts = 0;
     while attempts < ATTEMPTS_MAX {
@@ -160,7 +162,7 @@ pub(crate) async fn commit_decision<T>(
                 continue;
             }
         };
-        match hosted.replica.propose_holding(body, deadline, place.clone()).await {
+        match hosted.replica.propose_holding(body, deadline, place.clone(), arrival).await {
             Ok(TxnOutcome::Committed(revision)) => {
                 return Ok(Committed { revision, value, first_response: None });
             }

@@ -24,7 +24,7 @@ use conclave_api::ExecutedRequest;
 use conclave_api::error::{ErrorKind, RequestError, internal, outcome_unknown, unavailable};
 use conclave_kms::links::LinkQuestion;
 use conclave_kms::{Caller, Decision, Plan, Request, Response};
-use conclave_replica::Readiness;
+use conclave_replica::{Arrival, Readiness};
 
 use crate::disk_space::actions::{Fate, fate_of};
 use crate::execute::commit::{
@@ -62,17 +62,29 @@ struct CommitOptions<'a> {
     voters: Option<&'a [u64]>,
     /// Whether a decision that refuses the credential is committed too.
     commits_refused_credential: bool,
+    arrival: Arrival,
 }
 
 /// Executes a request of a client. `age` is the time since the client's first attempt.
-pub(crate) async fn execute_request(
+pub(crate) fn execute_request(
     node: &Node,
     caller: &Caller,
     age: Duration,
     request: Request,
+) -> impl Future<Output = Result<ExecutedRequest, RequestError>> {
+    execute_arrived_request(node, caller, age, request, Arrival::Alone)
+}
+
+/// Like [`execute_request`], and tells the proposer whether the request is a joined call.
+pub(crate) async fn execute_arrived_request(
+    node: &Node,
+    caller: &Caller,
+    age: Duration,
+    request: Request,
+    arrival: Arrival,
 ) -> Result<ExecutedRequest, RequestError> {
     let (action, began) = (request.action(), Instant::now());
-    let executed = admit_and_commit(node, caller, age, request).await;
+    let executed = admit_and_commit(node, caller, age, request, arrival).await;
     let error = executed.as_ref().err().map(|error| error.kind);
     node.request_counters.times.observe(action, error, began.elapsed());
     executed
@@ -83,13 +95,14 @@ async fn admit_and_commit(
     caller: &Caller,
     age: Duration,
     request: Request,
+    arrival: Arrival,
 ) -> Result<ExecutedRequest, RequestError> {
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
     check_restriction(&hosted, request.action()).inspect_err(|_| {
         node.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
     })?;
-    let mut options = CommitOptions { voters: None, commits_refused_credential: false };
+    let mut options = CommitOptions { voters: None, commits_refused_credential: false, arrival };
     // A costly request would take a turn of the name's owner, or a read barrier, before its decision.
     if request.is_costly() && may_refuse_credential(&hosted, caller, &request) {
         Box::pin(refuse_repetition(node, &hosted, caller, &request)).await?;
@@ -162,7 +175,8 @@ pub(crate) async fn commit_request(
     voters: Option<&[u64]>,
 ) -> Result<CommittedRequest, RequestError> {
     // The listener has kept refused credentials away.
-    let options = CommitOptions { voters, commits_refused_credential: true };
+    let options =
+        CommitOptions { voters, commits_refused_credential: true, arrival: Arrival::Alone };
     match advance_request(hosted, counters, caller, age, request, options).await? {
         Progress::Committed(outcome) => Ok(outcome),
         Progress::AskLink(_) | Progress::RefusedCredential => {
@@ -200,7 +214,7 @@ async fn decide_and_commit(
     caller: &Caller,
     age: Duration,
     request: &Request,
-    CommitOptions { voters, commits_refused_credential }: CommitOptions<'_>,
+    CommitOptions { voters, commits_refused_credential, arrival }: CommitOptions<'_>,
 ) -> Result<Progress, RequestError> {
     let deadline = Instant::now() + voters.map_or(COMMIT_TIMEOUT, |_| VOTER_CHANGE_TIMEOUT);
     let readiness = hosted.replica.readiness();
@@ -221,7 +235,7 @@ async fn decide_and_commit(
     if let Some(chosen) = request.chosen_account() {
         holder.group = hosted.accounts.group_of_number(chosen.number()).or(holder.group);
     }
-    let sender = Sender { holder, is_costly: request.is_costly() };
+    let sender = Sender { holder, is_costly: request.is_costly(), arrival };
     let mut proposed = 0_u64;
     let mut question = None;
     let mut is_credential_refused = false;

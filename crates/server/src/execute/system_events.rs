@@ -17,6 +17,7 @@ use conclave_audit::parameters::{CALLER_ACCOUNT, SHARES};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::{Caller, Scope};
 use conclave_proto::audit::{EncryptedEntry, Entry, Outcome, Pair};
+use conclave_replica::Arrival;
 use conclave_seal::Keyring;
 use conclave_store::{Kind, RecordId, Revision, TxnBody, Write};
 use tracing::warn;
@@ -142,7 +143,11 @@ pub(crate) async fn record_denial(
         };
         Ok(NextStep::Commit(TxnBody::new(now_ms, encrypt_entry(hosted, &entry)?), ()))
     };
-    let sender = Sender { holder: hosted.accounts.holder_of(caller), is_costly: false };
+    let sender = Sender {
+        holder: hosted.accounts.holder_of(caller),
+        is_costly: false,
+        arrival: Arrival::Alone,
+    };
     commit_decision(hosted, Some(sender), Instant::now() + COMMIT_TIMEOUT, txn).await.map(drop)
 }
 

@@ -13,6 +13,7 @@ use conclave_kms::identity::{HiddenCause, MissingKey};
 use conclave_kms::{
     AccessKeyId, Action, Caller, DecideError, Request, RequestContext, find_access_key,
 };
+use conclave_replica::Arrival;
 use conclave_transport::RemoteAddress;
 
 use crate::certificates::inventory::flush_uses;
@@ -21,7 +22,7 @@ use crate::execute::decide::{look_up, look_up_now};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::rate_limit::check_rate;
 use crate::execute::refresh::refresh_records;
-use crate::execute::request::execute_request;
+use crate::execute::request::{execute_arrived_request, execute_request};
 use crate::hosted::records::OrOmit;
 use crate::issuers::logins::seek_keys;
 use crate::node::Node;
@@ -51,6 +52,14 @@ impl NodeService {
         self.node.refusal_log.count(refused, Instant::now());
         Err(reason.into())
     }
+
+    /// A caller with a node's certificate gets the low rate limit of unsealing.
+    fn limit_node_certificates(&self, caller: &Caller) -> Result<(), RequestError> {
+        if caller.certificate.as_ref().is_some_and(|identity| identity.node().is_some()) {
+            check_rate(&self.node, &self.node.throttles.unseal, &caller.principal)?;
+        }
+        Ok(())
+    }
 }
 
 impl KeyService for NodeService {
@@ -71,9 +80,7 @@ impl KeyService for NodeService {
         request: Request,
     ) -> Result<ExecutedRequest, RequestError> {
         let node = &self.node;
-        if caller.certificate.as_ref().is_some_and(|identity| identity.node().is_some()) {
-            check_rate(node, &node.throttles.unseal, &caller.principal)?;
-        }
+        self.limit_node_certificates(caller)?;
         // The rare requests are boxed to keep the future of each key operation small.
         match request.action() {
             Action::RevokeCertificate => {
@@ -84,6 +91,18 @@ impl KeyService for NodeService {
             }
             _ => execute_request(node, caller, age, request).await,
         }
+    }
+
+    async fn execute_joined(
+        &self,
+        caller: &Caller,
+        age: Duration,
+        request: Request,
+        is_last: bool,
+    ) -> Result<ExecutedRequest, RequestError> {
+        self.limit_node_certificates(caller)?;
+        let arrival = if is_last { Arrival::LastJoined } else { Arrival::Joined };
+        execute_arrived_request(&self.node, caller, age, request, arrival).await
     }
 
     async fn reserve_batch_bytes(

@@ -144,7 +144,11 @@ pub fn propose(
         let mut raft = ReplicationClient::with_interceptor(channel, to_leader.unwrap());
         let mut propose = async |op| {
             let op = Some(op);
-            let request = ProposeRequest { feature_level: conclave_store::FEATURE_LEVEL, op };
+            let request = ProposeRequest {
+                feature_level: conclave_store::FEATURE_LEVEL,
+                op,
+                has_joined_calls: false,
+            };
             match raft.propose(request).await?.into_inner().result {
                 Some(propose_response::Result::Applied(applied)) => Ok::<_, Status>(applied),
                 refused => panic!("{refused:?}"),

@@ -218,7 +218,8 @@ impl Impostor {
             "Propose" => {
                 let register = RegisterSession { nonce: vec![7; 16], ..Default::default() };
                 let op = Some(peer::propose_request::Op::RegisterSession(register));
-                peer::ProposeRequest { feature_level: 1, op }.encode_to_vec()
+                peer::ProposeRequest { feature_level: 1, op, has_joined_calls: false }
+                    .encode_to_vec()
             }
             "Initialize" => {
                 peer::InitializeRequest { domain_id, raft_id: target, ..Default::default() }

@@ -140,7 +140,12 @@ async fn write_records(mut raft: ReplicationClient<Connection>, stolen_log: &[En
             ..Default::default()
         });
         denied(
-            raft.propose(peer::ProposeRequest { feature_level: FEATURE_LEVEL, op: Some(op) }).await,
+            raft.propose(peer::ProposeRequest {
+                feature_level: FEATURE_LEVEL,
+                op: Some(op),
+                has_joined_calls: false,
+            })
+            .await,
         );
     }
     let change =

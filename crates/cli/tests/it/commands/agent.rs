@@ -131,7 +131,7 @@ fn no_request_fails_while_nodes_are_killed_cut_off_and_restarted() {
     assert_joined_calls_get_their_own_results(&agent);
 }
 
-/// So many clients exceed the agent's slots at three nodes, and their calls leave in batches.
+/// With so many clients, the agent joins their calls.
 fn assert_joined_calls_get_their_own_results(agent: &Agent) {
     let key = call(&mut agent.connect(), "CreateKey", &json!({})).unwrap();
     let client = |number: usize| {

@@ -212,6 +212,7 @@ fn peer_requests() -> Vec<Vec<u8>> {
     let propose = peer::ProposeRequest {
         feature_level: 1,
         op: Some(peer::propose_request::Op::Batch(batch)),
+        has_joined_calls: true,
     };
     let change = peer::ChangeMembersRequest {
         sent_ms: 1,
