@@ -12,6 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from lib.harness import processes
+from year.deployment.storage import DISK_IMAGE, STORAGE
 from year.history import History
 from year.judge.promises import BrokenPromiseError
 from year.plan import Fault, Item, Step, make_plan
@@ -44,8 +45,7 @@ def main() -> int:
             open_shell(scenario.deployment.eu.admin.env, folder / "eu", binary)
         processes.interrupt()
     if verdict == "Valid" and not arguments.keep:
-        for disk in [*folder.glob("*/*/data"), *folder.glob("*/*/cache"), *folder.glob("*/*/events")]:
-            shutil.rmtree(disk)
+        remove_disks(folder)
     return 0 if verdict == "Valid" else 1
 
 
@@ -55,7 +55,7 @@ def parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--seed", type=int, default=1, help="fixes the plan, and the choices of each step")
     size = parser.add_mutually_exclusive_group()
-    size.add_argument("--short", action="store_true", help="only a rotation, a promotion, a restore and the checks")
+    size.add_argument("--short", action="store_true", help="only a rotation, a hanging mount and two disasters")
     size.add_argument("--steps", nargs="+", type=Item.parse, metavar="STEP[+FAULT]", help="run only these")
     parser.add_argument("--plan", action="store_true", help="print the plan, and run nothing")
     parser.add_argument("--shell", action="store_true", help="open a shell at the end, while the nodes still run")
@@ -73,6 +73,15 @@ def run(scenario: Scenario, stack: ExitStack, plan: list[Item]) -> str:
         traceback.print_exc()
         return f"Stuck({scenario.place}: {error})"
     return "Valid"
+
+
+def remove_disks(folder: Path) -> None:
+    """The logs and the history stay."""
+    for image in folder.glob(f"*/*/{DISK_IMAGE}"):
+        image.unlink()
+    for pattern in ("*/*/cache", "*/*/events", f"*/*{STORAGE}"):
+        for disk in folder.glob(pattern):
+            shutil.rmtree(disk)
 
 
 def open_shell(variables: dict[str, str], folder: Path, binary: Path) -> None:

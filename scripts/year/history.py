@@ -66,6 +66,17 @@ class Revocation:
 
 
 @dataclass(frozen=True)
+class Suspension:
+    """The account of `clients` was surely suspended from `since` to `until`, and perhaps from `requested` to `time`."""
+
+    clients: list[str]
+    requested: float
+    since: float
+    until: float
+    time: float = field(default_factory=now)
+
+
+@dataclass(frozen=True)
 class Loss:
     """A recovery has stated that the material which `key` got at `since` is gone."""
 
@@ -91,7 +102,7 @@ class Sighting:
     time: float = field(default_factory=now)
 
 
-Event = Mark | Call | Revocation | Loss | Pin | Sighting
+Event = Mark | Call | Revocation | Suspension | Loss | Pin | Sighting
 E = TypeVar("E", bound=Event)
 
 

@@ -14,7 +14,10 @@ class Step(StrEnum):
     OPERATOR_LEAVES = "operator-leaves"
     DRILL = "drill"
     RESTORE_DRILL = "restore-drill"
-    ARCHIVE = "archive"
+    BUSY_MONTH = "busy-month"
+    SUSPENSION = "suspension"
+    BACKUPS_HANG = "backups-hang"
+    ARCHIVE_HANGS = "archive-hangs"
     PROMOTION = "promotion"
     LOSSY_PROMOTION = "lossy-promotion"
     RESTORE = "restore"
@@ -36,6 +39,10 @@ class Fault(StrEnum):
 
 # These steps run during their fault. The guides of the others ask for a healthy cluster, so the fault ends first.
 RUN_UNDER_FAULTS = {Step.SERVE, Step.ROTATE_KEYS, Step.REVOCATION}
+# Machines are lost, so the operators may open the safe.
+DISASTERS = {Step.REPLACE_NODE, Step.PROMOTION, Step.LOSSY_PROMOTION, Step.RESTORE}
+# These steps need the shares too, so each follows a disaster, while the share holders are still there.
+CEREMONIES = {Step.OPERATOR_LEAVES, Step.RESTORE_DRILL}
 # The steps of a year, with their counts.
 YEAR = {
     Step.SERVE: 2,
@@ -46,12 +53,15 @@ YEAR = {
     Step.OPERATOR_LEAVES: 1,
     Step.DRILL: 4,
     Step.RESTORE_DRILL: 1,
-    Step.ARCHIVE: 1,
+    Step.BUSY_MONTH: 4,
+    Step.SUSPENSION: 2,
+    Step.BACKUPS_HANG: 1,
+    Step.ARCHIVE_HANGS: 1,
     Step.PROMOTION: 1,
     Step.LOSSY_PROMOTION: 1,
     Step.RESTORE: 1,
 }
-SHORT = {Step.ROTATE_KEYS: 1, Step.PROMOTION: 1, Step.RESTORE: 1}
+SHORT = {Step.ROTATE_KEYS: 1, Step.BACKUPS_HANG: 1, Step.PROMOTION: 1, Step.RESTORE: 1}
 CLOSING = [Step.READ_ALL, Step.AUDIT, Step.REPORT, Step.DOCTOR]
 
 
@@ -73,8 +83,11 @@ class Item:
 def make_plan(seed: int, is_short: bool) -> list[Item]:
     """A year has each fault during a step, and a random fault before each other step."""
     random = Random(seed)
-    steps = [step for step, count in (SHORT if is_short else YEAR).items() for _ in range(count)]
+    chosen = [step for step, count in (SHORT if is_short else YEAR).items() for _ in range(count)]
+    steps = [step for step in chosen if step not in CEREMONIES]
     random.shuffle(steps)
+    for ceremony in (step for step in chosen if step in CEREMONIES):
+        steps.insert(random.choice([at for at, step in enumerate(steps) if step in DISASTERS]) + 1, ceremony)
     faults = list(Fault)
     unused = random.sample(faults, len(faults))
     plan = []

@@ -12,7 +12,7 @@ from year.deployment.setup import Deployment
 from year.history import Call, History, Loss, Mark, Phase, Revocation, select
 from year.judge.promises import judge_history
 from year.plan import CLOSING, RUN_UNDER_FAULTS, Item, Step
-from year.steps import closing, disasters, routine
+from year.steps import ceremonies, closing, disasters, neighbours, routine, volume
 from year.steps.context import Context
 from year.steps.faults import FAULTS
 
@@ -21,11 +21,14 @@ STEPS: dict[Step, Callable[[Context], None]] = {
     Step.ROTATE_KEYS: routine.rotate_keys,
     Step.REVOCATION: routine.revoke_rights,
     Step.ROTATE_ROOT: routine.rotate_root,
-    Step.REPLACE_NODE: routine.replace_node,
-    Step.OPERATOR_LEAVES: routine.let_operator_leave,
+    Step.REPLACE_NODE: ceremonies.replace_node,
+    Step.OPERATOR_LEAVES: ceremonies.let_operator_leave,
     Step.DRILL: routine.drill,
-    Step.RESTORE_DRILL: routine.drill_restore,
-    Step.ARCHIVE: routine.archive,
+    Step.RESTORE_DRILL: ceremonies.drill_restore,
+    Step.BUSY_MONTH: volume.serve_busy_month,
+    Step.SUSPENSION: routine.suspend_team,
+    Step.BACKUPS_HANG: neighbours.hang_backups,
+    Step.ARCHIVE_HANGS: neighbours.hang_archive,
     Step.PROMOTION: disasters.promote,
     Step.LOSSY_PROMOTION: disasters.promote_with_loss,
     Step.RESTORE: disasters.restore,
@@ -78,8 +81,9 @@ class Scenario:
 def _run_item(context: Context, item: Item) -> None:
     step = STEPS[item.step]
     is_under_fault = item.fault is not None and item.step in RUN_UNDER_FAULTS
-    # In place of the application's timer, which could renew twice between a backup and its restore.
-    context.deployment.app.call("certificate renew --if-due")
+    context.deployment.close_safes()
+    # In place of the clients' timers, which could renew twice between a backup and its restore.
+    context.deployment.renew_certificates()
     if item.fault:
         with FAULTS[item.fault](context) as proof:
             context.note(proof, Phase.FAULT)

@@ -12,12 +12,14 @@ from year.clients.web import Aws, Servers, Transit, Workload, Xks
 from year.deployment import agent
 from year.deployment.domain import SIGV4_PORT, XKS_PORT, Domain
 from year.deployment.network import Host
-from year.deployment.setup import SHOP, SHOP_KEY, Deployment
+from year.deployment.setup import SHOP, SHOP_ID, SHOP_KEY, SHOP_PEOPLE, Deployment
 
 # A key user in both domains, with a certificate of the offline root.
 USER = "billing"
 # The region of the AWS KMS that calls the external key store.
 XKS_REGION = "eu-west-1"
+# The clients that a suspension of the shop stops.
+SHOP_CLIENTS = ["shop", "shop-sts"]
 
 
 def create_clients(deployment: Deployment, library: Path, newest_key: Callable[[], str]) -> dict[str, Cipher]:
@@ -28,8 +30,9 @@ def create_clients(deployment: Deployment, library: Path, newest_key: Callable[[
     user = eu.create_principal(USER, "key-user")
     us.create_principal(USER, "key-user")
     aws_kms = eu.create_principal("aws-kms", "key-user")
-    eu.create_principal(f"{SHOP}.app", "key-user", by=deployment.shop_operator)
+    eu.create_principal(f"{SHOP}.app", "key-user", SHOP_PEOPLE)
     deployment.trust("workload")
+    deployment.trust("checkout", SHOP_PEOPLE)
     token = (eu.folder / agent.TOKEN_FILE).read_text().strip()
 
     def app() -> Client:
@@ -51,6 +54,7 @@ def create_clients(deployment: Deployment, library: Path, newest_key: Callable[[
         "us-to-eu": CommandLine("us-to-eu", lambda: keys["orders"], in_us, in_eu),
         "aws": Aws(connect(eu, hosts), keys["invoices"], create_access_key(user, eu.name)),
         "sts": Workload(deployment.issuer, "workload", eu.name, connect(eu, hosts), keys["invoices"]),
+        "shop-sts": Workload(deployment.issuer, "checkout", eu.name, connect(eu, hosts), keys[SHOP_KEY], SHOP_ID),
         "xks": Xks(connect(eu, hosts, XKS_PORT), keys["xks"], create_access_key(aws_kms, XKS_REGION, "--xks")),
         "aws-agent": Aws(Servers([agent.AWS_ADDRESS]), keys["invoices"], _read_agent_key(eu)),
         "transit": Transit(Servers([agent.TRANSIT_ADDRESS]), keys["transit/app"], token),

@@ -4,7 +4,7 @@ import itertools
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -143,16 +143,24 @@ class Load:
         for loop in self._loops:
             loop.set_paused(False)
 
-    def encrypt_with_all(self) -> None:
+    def encrypt_with_all(self, without: Collection[str] = ()) -> None:
         """Waits until each client has a new ciphertext."""
-        self._for_each(lambda it: wait_for_verdict(f"the client {it.name} to encrypt", it.encrypt, Verdict.OK))
+        workers = [worker for worker in self._workers if worker.name not in without]
+        _for_each(workers, lambda it: wait_for_verdict(f"the client {it.name} to encrypt", it.encrypt, Verdict.OK))
+
+    def wait_for_refusals(self, names: Collection[str]) -> None:
+        """Gets definite answers for these clients. The judge decides about a success."""
+        for worker in (worker for worker in self._workers if worker.name in names):
+            wait_for_verdict(f"an answer for the client {worker.name}", worker.encrypt, Verdict.OK, Verdict.REFUSED)
+            worker.read(is_complete=False)
 
     def read(self, is_complete: bool = False) -> None:
-        self._for_each(lambda worker: worker.read(is_complete))
+        _for_each(self._workers, lambda worker: worker.read(is_complete))
 
-    def _for_each(self, task: Callable[[Worker], object]) -> None:
-        with ThreadPoolExecutor(len(self._workers)) as pool:
-            list(pool.map(task, self._workers))
+
+def _for_each(workers: Sequence[Worker], task: Callable[[Worker], object]) -> None:
+    with ThreadPoolExecutor(len(workers)) as pool:
+        list(pool.map(task, workers))
 
 
 def wait_for_verdict(subject: str, call: Callable[[], Answer], *wanted: Verdict) -> None:

@@ -4,6 +4,7 @@ import itertools
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 
 from lib.harness.client import Client
@@ -11,11 +12,16 @@ from year.clients import command_line
 from year.clients.catalog import USER, connect, create_access_key
 from year.clients.load import wait_for_verdict
 from year.clients.protocol import Answer, ask
-from year.clients.web import Aws, Workload
-from year.deployment.setup import ISSUER, SHOP, SHOP_KEY, Deployment, create_key
+from year.clients.web import FIRST_ACCOUNT, Aws, Workload
+from year.deployment.commands import agree
+from year.deployment.domain import ENROLLED, PEOPLE
+from year.deployment.setup import ISSUER, SHOP, SHOP_ID, SHOP_KEY, SHOP_PEOPLE, Deployment, create_key
 from year.history import Call, History, Operation, Revocation, Verdict
 
 MESSAGE = "message"
+
+# The lost changes that a recovery lists.
+Changes = Sequence[Mapping[str, str]]
 
 
 @dataclass(frozen=True)
@@ -28,6 +34,9 @@ class Right:
     action: str
     marker: str
     is_of_shop: bool = False
+
+    def find_revocations(self, changes: Changes) -> Changes:
+        return [it for it in changes if it["action"] == self.action and self.marker in it["details"]]
 
 
 class Rights:
@@ -48,6 +57,8 @@ class Rights:
             "trust": self._give_trust,
             "key": self._give_key,
             "team-role": self._give_team_role,
+            "team-trust": partial(self._give_trust, is_of_shop=True),
+            "account": self._give_account,
         }
 
     def new_name(self, kind: str) -> str:
@@ -73,12 +84,14 @@ class Rights:
         for node in self._eu.serving:
             self._wait_for_answer(right, node)
 
-    def repeat_revocations(self, changes: Sequence[Mapping[str, str]]) -> int:
+    def find_undone_revocations(self, changes: Changes) -> list[str]:
+        return [f"the revocation of {it.name} is undone" for it in self._revoked if it.find_revocations(changes)]
+
+    def repeat_revocations(self, changes: Changes) -> int:
         """Repeats what the list of lost changes has, and nothing else. Returns the count."""
         count = 0
         for right in self._revoked:
-            listed = [it for it in changes if it["action"] == right.action and right.marker in it["details"]]
-            if listed:
+            if listed := right.find_revocations(changes):
                 operator = self._deployment.shop_operator if right.is_of_shop else self._eu.operator
                 operator.call(listed[0].get("command", right.revocation).removeprefix("conclave "))
                 count += 1
@@ -116,10 +129,8 @@ class Rights:
         return self.running(principal, f"encrypt {key or self._deployment.keys['invoices']} --in {MESSAGE}")
 
     def _give_certificate(self, name: str) -> Right:
-        self._eu.create_principal(name, "key-user")
-        return Right(
-            name, self._encrypting(name), f"certificate revoke --file pki/{name}.pem", "RevokeCertificate", name
-        )
+        file = self._eu.create_principal(name, "key-user").env["CONCLAVE_CLIENT_CERT"]
+        return Right(name, self._encrypting(name), f"certificate revoke --file {file}", "RevokeCertificate", name)
 
     def _give_principal(self, name: str) -> Right:
         self._eu.create_principal(name, "key-user")
@@ -131,7 +142,7 @@ class Rights:
 
     def _give_team_role(self, name: str) -> Right:
         name = f"{SHOP}.{name}"
-        self._eu.create_principal(name, "key-user", by=self._deployment.shop_operator)
+        self._eu.create_principal(name, "key-user", SHOP_PEOPLE)
         use = self._encrypting(name, self._deployment.keys[SHOP_KEY])
         return Right(name, use, f"principal set-roles {name} --none", "SetPrincipalRoles", name, is_of_shop=True)
 
@@ -147,22 +158,36 @@ class Rights:
 
     def _give_access_key(self, name: str) -> Right:
         eu = self._eu
-        eu.create_principal(name, "key-user")
-        access_key = create_access_key(eu.operator.as_principal(name), eu.name)
+        access_key = create_access_key(eu.create_principal(name, "key-user"), eu.name)
 
         def use(node: str) -> object:
             return Aws(connect(eu, [eu.hosts[node]]), self._deployment.keys["invoices"], access_key).encrypt(b"hello")
 
         return Right(name, use, f"access-key delete {access_key.key_id}", "DeleteAccessKey", access_key.key_id)
 
-    def _give_trust(self, name: str) -> Right:
+    def _give_trust(self, name: str, is_of_shop: bool = False) -> Right:
         """The first probe after the revocation uses an earlier session, and later probes log in."""
         eu = self._eu
-        self._deployment.trust(name)
-        key = self._deployment.keys["invoices"]
+        self._deployment.trust(name, SHOP_PEOPLE if is_of_shop else PEOPLE)
+        key = self._deployment.keys[SHOP_KEY if is_of_shop else "invoices"]
+        account = SHOP_ID if is_of_shop else FIRST_ACCOUNT
         workloads = {
-            node: Workload(self._deployment.issuer, name, eu.name, connect(eu, [host]), key)
+            node: Workload(self._deployment.issuer, name, eu.name, connect(eu, [host]), key, account)
             for node, host in eu.hosts.items()
         }
         revocation = f"role distrust {name} --issuer {ISSUER} --subject {name}"
-        return Right(name, lambda node: workloads[node].encrypt(b"hello"), revocation, "RemoveTrust", name)
+        return Right(name, lambda node: workloads[node].encrypt(b"hello"), revocation, "RemoveTrust", name, is_of_shop)
+
+    def _give_account(self, name: str) -> Right:
+        """A new team, whose suspension never ends."""
+        eu = self._eu
+        people = {f"{name}.{person}": "" for person in ("ada", "ben")}
+        for person in people:
+            people[person] = eu.operator.call(f"certificate enrol --new-key --dir {ENROLLED}/{person}")["fingerprint"]
+        operators = " ".join(f"--operator {person}={fingerprint}" for person, fingerprint in people.items())
+        fingerprints = " ".join(f"--fingerprint {fingerprint}" for fingerprint in people.values())
+        agree(eu.operator, eu.admin, f"account create {name} {operators}", fingerprints)
+        for person in people:
+            eu.enrol(person)
+        use = self.running(f"{name}.ada", "issuer list")
+        return Right(name, use, f"account suspend {name} --yes", "SuspendAccount", name)

@@ -21,6 +21,7 @@ from lib.harness.web import AccessKey
 from year.clients.protocol import TIMEOUT_SECS, Ciphertext, RefusedError, UnavailableError
 
 # The shortest that STS allows. A workload logs in again after half of it.
+FIRST_ACCOUNT = "000000000000"
 SESSION_SECS = 900
 ERROR_CHARS_MAX = 300
 Headers = dict[str, str]
@@ -91,6 +92,7 @@ class Workload:
     region: str
     servers: Servers
     key: str
+    account: str = FIRST_ACCOUNT
     _credentials: tuple[AccessKey, str] | None = None
     _login_time: float = 0
 
@@ -119,7 +121,7 @@ class Workload:
         request = {
             "Action": sts.ASSUME,
             "Version": "2011-06-15",
-            "RoleArn": f"arn:aws:iam::000000000000:role/{self.name}",
+            "RoleArn": f"arn:aws:iam::{self.account}:role/{self.name}",
             "RoleSessionName": "job",
             "WebIdentityToken": self.issuer.token(sub=self.name),
             "DurationSeconds": SESSION_SECS,

@@ -1,6 +1,7 @@
-"""Two ways to run a command, beside `Client.call`."""
+"""Further ways to run a command, beside `Client.call`."""
 
 import json
+import re
 
 from lib.harness.client import Client, Json
 from lib.harness.waiting import HarnessError, wait_for
@@ -21,6 +22,15 @@ def insist(client: Client, line: str) -> Json:
         return json.loads(wait_for(f"`conclave {line}` to succeed", poll, pause_secs=RETRY_PAUSE_SECS))
     except HarnessError as error:
         raise HarnessError(f"{error}; last: {errors[-1:]}") from None
+
+
+def agree(requester: Client, approver: Client, line: str, approval_flags: str = "") -> None:
+    """Runs a command that needs a second person."""
+    refusal = requester.attempt(line)
+    if not (printed := re.search(r"conclave (approval approve \w+)", refusal.stderr)):
+        raise HarnessError(f"`conclave {line}` names no command for a second person: {refusal}")
+    approver.call(f"{printed[1]} --yes {approval_flags}")
+    requester.call(line)
 
 
 def read_verdict(client: Client, line: str) -> Json:

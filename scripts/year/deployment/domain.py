@@ -1,4 +1,4 @@
-"""A domain whose nodes open with an HSM, ship their audit log, and share a repository for backups."""
+"""A domain whose nodes have small disks, open with an HSM, and share file servers for the backups and the archive."""
 
 import itertools
 import json
@@ -13,12 +13,17 @@ from lib.harness import hsm
 from lib.harness.client import Client, Json, share_flags
 from lib.harness.cluster import Cluster, Node
 from lib.harness.waiting import DEADLINE_SECS, HarnessError, wait_for_value
+from year.deployment.commands import agree
 from year.deployment.network import Host, Network
+from year.deployment.safe import Safe
+from year.deployment.storage import FileServer, mount_small_disk
 
 # Has only the role `operator`.
 OPERATOR = "alice"
 # Has all roles but `key-importer`.
 ADMIN = "admin"
+# The first asks, and the second approves.
+PEOPLE = (OPERATOR, ADMIN)
 # Only passes TLS, for the nodes of the other domain.
 LINK = "link"
 ROLES = "--role operator --role key-administrator --role key-user --role auditor"
@@ -26,7 +31,10 @@ SHARES_NEEDED = 3
 SHARES = 5
 SIGV4_PORT = 7443
 XKS_PORT = 7444
-BACKUPS = "backups"
+BACKUPS = "backup-server/backups"
+ARCHIVE = "archive-server/audit"
+# Has a folder for each client with a certificate of the issuing CA.
+ENROLLED = "enrolled"
 SNAPSHOT_ENTRIES = 2_000
 # A recovery skips so many log indexes.
 INDEX_GAP = 1 << 40
@@ -42,7 +50,8 @@ to = "{backups}"
 every = "5m"
 keep = 3
 [audit]
-retention_days_min = 0
+archive_to = "{archive}"
+local_gib = 0.01
 [[audit.files]]
 name = "files"
 dir = "events"
@@ -64,6 +73,13 @@ class Domain:
         self.regions = list(dict.fromkeys(region_of.values()))
         self.hosts = {name: network.add_host(name) for name in region_of}
         self.cluster = Cluster(stack, binary, folder, [OPERATOR, ADMIN, LINK])
+        self.safe = Safe(folder)
+        self.backup_server = FileServer(stack, (folder / BACKUPS).parent)
+        self.archive_server = FileServer(stack, (folder / ARCHIVE).parent)
+        for location in (BACKUPS, ARCHIVE):
+            (folder / location).mkdir(mode=0o700)
+        self.enrolled: list[str] = []
+        (folder / ENROLLED).mkdir()
         # The newest machine of each name.
         self.nodes: dict[str, Node] = {}
         # The names of the nodes that the operators expect to serve.
@@ -89,7 +105,11 @@ class Domain:
 
     def application(self, principal: str) -> Client:
         """Knows all nodes, whatever has become of them."""
-        return self.cluster.client(*self.nodes.values()).as_principal(principal)
+        client = self.cluster.client(*self.nodes.values())
+        if principal not in self.enrolled:
+            return client.as_principal(principal)
+        files = f"{ENROLLED}/{principal}/client"
+        return client.with_env(CONCLAVE_CLIENT_CERT=f"{files}.pem", CONCLAVE_CLIENT_KEY=f"{files}.key")
 
     def hosts_of(self, names: Sequence[str]) -> list[Host]:
         return [self.hosts[name] for name in names]
@@ -109,10 +129,26 @@ class Domain:
         self.operator.call(f"principal create {ADMIN} {ROLES}")
         self.prove_shares()
 
-    def create_principal(self, name: str, *roles: str, by: Client | None = None) -> Client:
-        """The principal gets a certificate of the offline root."""
-        (by or self.admin).call(f"principal create {name} {' '.join(f'--role {role}' for role in roles)}")
+    def create_principal(self, name: str, role: str, people: tuple[str, str] = PEOPLE) -> Client:
+        """The principal gets a certificate of the offline root while the safe is open, and enrols otherwise."""
+        if not self.safe.is_open:
+            return self.admit(name, role, people)
+        self.operator.as_principal(people[0]).call(f"principal create {name} --role {role}")
         self.operator.call(f"pki issue client {name} --dir pki")
+        return self.application(name)
+
+    def admit(self, name: str, role: str, people: tuple[str, str] = PEOPLE) -> Client:
+        """Two people of the principal's account let it enrol."""
+        self.agree(people, f"certificate token {name} --role {role} --out {name}.token")
+        return self.enrol(name)
+
+    def agree(self, people: tuple[str, str], line: str) -> None:
+        requester, approver = map(self.operator.as_principal, people)
+        agree(requester, approver, line)
+
+    def enrol(self, name: str) -> Client:
+        self.operator.call(f"certificate enrol --in {name}.token --dir {ENROLLED}/{name}")
+        self.enrolled.append(name)
         return self.application(name)
 
     def install(self, name: str) -> Node:
@@ -120,12 +156,14 @@ class Domain:
         host = self.hosts[name]
         node = self.cluster.create_node(name, f"{name}-{next(self._machines)}", host.address, self.region_of[name])
         hsm.create_token(node.folder)
+        mount_small_disk(node.folder / "disk")
+        (node.folder / "disk/data").mkdir(mode=0o700)
+        (node.folder / "data").symlink_to("disk/data")
         node.has_hsm = True
         node.launcher = host.launcher
         node.sigv4 = f"{host.address}:{SIGV4_PORT}"
-        node.sections = SECTIONS.format(
-            name=name, address=host.address, xks_port=XKS_PORT, backups=self.folder / BACKUPS
-        )
+        locations = {"backups": self.folder / BACKUPS, "archive": self.folder / ARCHIVE}
+        node.sections = SECTIONS.format(name=name, address=host.address, xks_port=XKS_PORT, **locations)
         node.configure(SNAPSHOT_ENTRIES)
         if self._linked:
             folder = node.folder / "links" / self._linked.name
@@ -187,13 +225,14 @@ class Domain:
         return status
 
     def back_up(self) -> None:
+        self.safe.refuse_if_closed("make a backup")
         self.operator.call(f"backup create --to {BACKUPS}")
 
     def move_old_journal_objects(self) -> None:
         """The remedy for `journal-objects-kept`. The name of an object begins with its log index."""
         self.back_up()
         index = max(node["applied_index"] for node in self.settle()["nodes"])
-        aside = self.folder / "old-journal"
+        aside = self.backup_server.mount_point / "old-journal"
         aside.mkdir(exist_ok=True)
         for file in (self.folder / BACKUPS / "keys").glob("[0-9]*-*"):
             if int(file.name.partition("-")[0]) < index - INDEX_GAP // 2:

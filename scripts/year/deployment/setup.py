@@ -1,17 +1,16 @@
 """Turns every feature on."""
 
 import json
-import re
 from contextlib import ExitStack
 from pathlib import Path
 
 from lib.harness import kmip
 from lib.harness.client import Client, Json, policy
 from lib.harness.issuer import ISSUER_FLAGS, Issuer
-from lib.harness.waiting import HarnessError, wait_for, wait_for_value
+from lib.harness.waiting import wait_for, wait_for_value
 from year.deployment import agent
 from year.deployment.commands import insist
-from year.deployment.domain import Domain
+from year.deployment.domain import PEOPLE, Domain
 from year.deployment.network import Network
 
 HOME_NODES = ["n1", "n2"]
@@ -25,7 +24,9 @@ APP = "app"
 ISSUER = "ci"
 # The second account, whose people have its name as a prefix.
 SHOP = "shop"
+SHOP_ID = "111111111111"
 SHOP_OPERATOR = f"{SHOP}.ada"
+SHOP_PEOPLE = (SHOP_OPERATOR, f"{SHOP}.ben")
 PINNED_REGIONS = ["frankfurt", "paris", "dublin"]
 PIN_TAG = "data=eu"
 RULE_NAME = "eu-only"
@@ -56,9 +57,9 @@ class Deployment:
         for domain in (self.eu, self.us):
             _require_journal(domain)
         self.link()
+        self._add_shop()
         self._enable_issuing_ca()
         self._add_issuer()
-        self._add_shop()
         self.eu.admin.write("rules/residency.toml", RULE)
         self.eu.admin.call("apply -f rules --yes")
         # The id of each key, by its alias.
@@ -74,8 +75,7 @@ class Deployment:
 
     @property
     def app(self) -> Client:
-        files = {"CONCLAVE_CLIENT_CERT": f"{APP}/client.pem", "CONCLAVE_CLIENT_KEY": f"{APP}/client.key"}
-        return self.eu.application(APP).with_env(**files)
+        return self.eu.application(APP)
 
     @property
     def shop_operator(self) -> Client:
@@ -92,38 +92,47 @@ class Deployment:
         for domain in (self.eu, self.us):
             domain.wait_for_link()
 
-    def trust(self, name: str) -> None:
-        """Creates a role that may use all keys, for the workload with the same name."""
-        self.eu.admin.call(f"role create {name} --policy use.json")
-        self.eu.admin.call(f"role trust {name} --issuer {ISSUER} --subject {name} {self.eu.shares}")
+    def open_safes(self) -> None:
+        for domain in (self.eu, self.us):
+            domain.safe.open()
+
+    def close_safes(self) -> None:
+        for domain in (self.eu, self.us):
+            domain.safe.close()
+
+    def renew_certificates(self) -> None:
+        """What the clients' timers do. Only the application must succeed, because the others may be revoked."""
+        for name in self.eu.enrolled:
+            client = self.eu.application(name)
+            (client.call if name == APP else client.attempt)("certificate renew --if-due")
+
+    def trust(self, name: str, people: tuple[str, str] = PEOPLE) -> None:
+        """Two people create a role that may use all keys of their account, for the workload with the same name."""
+        self.eu.operator.as_principal(people[0]).call(f"role create {name} --policy use.json")
+        self.eu.agree(people, f"role trust {name} --issuer {ISSUER} --subject {name}")
 
     def _enable_issuing_ca(self) -> None:
         operator = self.eu.operator
         operator.call("certificate ca request --out issuing-ca.csr")
         operator.call("pki sign-ca --dir pki --request issuing-ca.csr --out issuing-ca.pem --nodes")
-        operator.call(f"certificate ca enable --in issuing-ca.pem {LIFETIMES} --enrolment two-person {self.eu.shares}")
+        people = " ".join(f"--person {name}" for name in (*PEOPLE, *SHOP_PEOPLE))
+        terms = f"{LIFETIMES} --enrolment two-person {people} --tokens first-operators"
+        operator.call(f"certificate ca enable --in issuing-ca.pem {terms} {self.eu.shares}")
         for node in self.eu.nodes.values():
             wait_for(f"{node.name} to renew its certificate", (node.folder / "data/renewed-tls.pem").exists)
-
-        token = f"certificate token {APP} --role key-user --out {APP}.token"
-        refusal = operator.attempt(token)
-        if not (printed := re.search(r"conclave (approval approve \w+)", refusal.stderr)):
-            raise HarnessError(f"`conclave {token}` names no command for a second person: {refusal}")
-        self.eu.admin.call(f"{printed[1]} --yes")
-        operator.call(token)
-        operator.call(f"certificate enrol --in {APP}.token --dir {APP}")
+        self.eu.admit(APP, "key-user")
 
     def _add_issuer(self) -> None:
         admin = self.eu.admin
         admin.write("jwks.json", self.issuer.key_set())
         admin.write("use.json", policy({"Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"]}))
-        admin.call(f"issuer add {ISSUER} {ISSUER_FLAGS} --keys jwks.json {self.eu.shares}")
+        admin.call(f"issuer add {ISSUER} {ISSUER_FLAGS} --keys jwks.json --trusts two-person {self.eu.shares}")
 
     def _add_shop(self) -> None:
         operator = self.eu.operator
-        colleague = f"{SHOP}.ben"
-        operator.call(f"account create {SHOP} --operator {SHOP_OPERATOR} --operator {colleague}")
-        for name in (SHOP_OPERATOR, colleague):
+        colleague = SHOP_PEOPLE[1]
+        operator.call(f"account create {SHOP} --id {SHOP_ID} --operator {SHOP_OPERATOR} --operator {colleague}")
+        for name in SHOP_PEOPLE:
             operator.call(f"pki issue client {name} --dir pki")
         roles = "--role operator --role key-administrator --role auditor"
         operator.as_principal(colleague).call(f"principal set-roles {SHOP_OPERATOR} {roles}")
@@ -131,8 +140,10 @@ class Deployment:
     def _start_agent(self) -> None:
         self.eu.admin.write("kmip.json", policy({"Effect": "Allow", "Action": kmip.ACTIONS}))
         self.eu.admin.call("role create kmip --policy kmip.json")
+        client = self.eu.create_principal(agent.PRINCIPAL, "key-user")
+        self.eu.admin.call(f"principal set-roles {agent.PRINCIPAL} --role key-user --role kmip")
         # The first renewal shortens the lifetime.
-        self.eu.create_principal(agent.PRINCIPAL, "key-user", "kmip").call("certificate renew")
+        client.call("certificate renew")
         self.agent.start()
 
 
@@ -153,6 +164,5 @@ def _require_journal(domain: Domain) -> None:
     def is_saved() -> Json:
         return domain.operator.call("backup journal status")["all_saved"]
 
-    domain.back_up()
     domain.operator.call("backup journal set require")
     wait_for(f"the key journal of {domain.name}", is_saved)

@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 from year.history import Revocation
@@ -31,9 +32,11 @@ RIGHTS_ACTIONS = frozenset(
         "RecoverDomain",
         "RemoveTrust",
         "RequestRole",
+        "ResumeAccount",
         "RevokeCertificate",
         "RevokeGrant",
         "SetPrincipalRoles",
+        "SuspendAccount",
         "TagResource",
         "UntagResource",
     ]
@@ -72,6 +75,13 @@ def find_verification_faults(subject: str, result: Mapping[str, Any], first: int
             yield f"{node['id']} does not confirm {subject}: {node['detail']}"
 
 
+def find_missing_entries(entries: Iterable[Entry]) -> Iterator[str]:
+    """`entries` must be the whole log, in any order."""
+    for before, index in pairwise([-1, *sorted(it.index for it in entries)]):
+        if index != before + 1:
+            yield f"neither the archive nor the nodes have the entries {before + 1} to {index - 1}"
+
+
 def find_unaudited_revocations(entries: Collection[Entry], revocations: Iterable[Revocation]) -> Iterator[str]:
     """The log has either the revocation, or its repetition after a disaster."""
     for revocation in revocations:
@@ -98,10 +108,9 @@ def find_unreported_changes(entries: Iterable[Entry], html: str) -> Iterator[str
             yield f"entry {it.index} ({it.action} by {it.principal}) is missing"
 
 
-def find_unsolved_problems(result: Mapping[str, Any], remedied: Collection[str]) -> Iterator[str]:
-    """`result` is the last output of `doctor --strict`, after the remedies of the codes in `remedied`."""
+def find_unsolved_problems(result: Mapping[str, Any]) -> Iterator[str]:
+    """`result` is the last output of `doctor --strict`."""
     for problem in result["problems"]:
-        state = "outlasts its remedy" if problem["code"] in remedied else "does not end by itself"
-        yield f"{problem['code']} {state}: {problem['message']}. Next: {problem['next_step']}"
+        yield f"{problem['code']} does not end by itself: {problem['message']}. Next: {problem['next_step']}"
     if not result["ok"] and not result["problems"]:
         yield "doctor fails without a problem"

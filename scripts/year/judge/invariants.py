@@ -15,6 +15,7 @@ from year.history import (
     Pin,
     Revocation,
     Sighting,
+    Suspension,
     Verdict,
     select,
     select_calls,
@@ -38,15 +39,17 @@ def read_losses(changes: Iterable[Mapping[str, str]], time: float) -> Iterator[L
 
 
 def find_lost_ciphertexts(events: Sequence[Event]) -> Iterator[str]:
-    """A refusal is excused during a recovery, and by a stated loss. A wrong plaintext never is."""
+    """A refusal is excused during a recovery or a suspension, and by a stated loss. A wrong plaintext never is."""
     encryptions = _acknowledged(events)
     losses = select(events, Loss)
     recoveries = _disasters(events, until=Phase.RECOVERED)
+    suspensions = select(events, Suspension)
     for call in select_calls(events, Operation.DECRYPT):
         encryption = encryptions[call.subject]
+        excuses = recoveries + [(it.requested, it.time) for it in suspensions if _client_of(call) in it.clients]
         if call.verdict == Verdict.OK and call.detail != encryption.detail:
             yield f"{call.subject} decrypts to another plaintext at {_clock(call.ended)}"
-        elif call.verdict == Verdict.REFUSED and not _overlaps(call, recoveries) and not _is_lost(encryption, losses):
+        elif call.verdict == Verdict.REFUSED and not _overlaps(call, excuses) and not _is_lost(encryption, losses):
             made = f"from {_clock(encryption.ended)}, under {encryption.target}"
             yield f"{call.subject} ({made}) is refused at {_clock(call.ended)}: {call.detail}"
 
@@ -71,6 +74,14 @@ def find_working_revoked_rights(events: Sequence[Event]) -> Iterator[str]:
             yield f"{call.subject}, revoked at {_clock(since)}, works at {call.target} at {_clock(call.ended)}"
 
 
+def find_served_suspended_clients(events: Sequence[Event]) -> Iterator[str]:
+    for it in select(events, Suspension):
+        for call in select(events, Call):
+            is_inside = it.since <= call.began and call.ended <= it.until
+            if is_inside and call.verdict == Verdict.OK and _client_of(call) in it.clients:
+                yield f"{call.subject} is served at {_clock(call.ended)}, although its account is suspended"
+
+
 def find_unproven_revocations(events: Sequence[Event], since: float) -> Iterator[str]:
     """A refusal proves a revocation only if the same probe has worked before."""
     probes = select_calls(events, Operation.PROBE)
@@ -89,6 +100,10 @@ def find_border_crossings(events: Sequence[Event]) -> Iterator[str]:
         for pin in pins:
             if pin.key in sighting.keys and (outside := sorted(set(sighting.regions) - set(pin.regions))):
                 yield f"{sighting.source} puts {pin.key} into {', '.join(outside)} at {_clock(sighting.time)}"
+
+
+def _client_of(call: Call) -> str:
+    return call.subject.partition("/")[0]
 
 
 def _acknowledged(events: Sequence[Event]) -> dict[str, Call]:

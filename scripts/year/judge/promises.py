@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from enum import StrEnum
 
 from year.history import Event
-from year.judge.invariants import find_border_crossings, find_lost_ciphertexts, find_working_revoked_rights
+from year.judge import invariants
 
 VIOLATIONS_SHOWN = 5
 
@@ -15,7 +15,9 @@ class Promise(StrEnum):
     BORDERS = "no pinned key crosses a border"
     AUDIT = "the audit log verifies, and is complete"
     REPORT = "the report has every change of rights"
-    DOCTOR = "doctor is green after its remedies"
+    NEIGHBOURS = "every node serves while a mount hangs"
+    DISKS = "no disk fills up"
+    DOCTOR = "doctor is green without a remedy"
 
 
 class BrokenPromiseError(Exception):
@@ -29,6 +31,7 @@ def require(promise: Promise, violations: Iterable[str]) -> None:
 
 def judge_history(events: Sequence[Event]) -> None:
     """Checks the promises that hold at any time."""
-    require(Promise.CIPHERTEXTS, find_lost_ciphertexts(events))
-    require(Promise.RIGHTS, find_working_revoked_rights(events))
-    require(Promise.BORDERS, find_border_crossings(events))
+    require(Promise.CIPHERTEXTS, invariants.find_lost_ciphertexts(events))
+    require(Promise.RIGHTS, invariants.find_working_revoked_rights(events))
+    require(Promise.RIGHTS, invariants.find_served_suspended_clients(events))
+    require(Promise.BORDERS, invariants.find_border_crossings(events))

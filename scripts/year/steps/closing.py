@@ -1,14 +1,13 @@
 """The checks at the end of the year."""
 
+import gzip
 import json
 import time
-from collections.abc import Callable
 
 from lib.harness.client import Client, Json
 from lib.harness.waiting import HarnessError, wait_for
-from year.deployment import agent
 from year.deployment.commands import read_verdict
-from year.deployment.domain import Domain
+from year.deployment.domain import ARCHIVE, LONG_TIMEOUT, Domain
 from year.deployment.setup import SHOP
 from year.history import Mark, Phase, Revocation, select
 from year.judge import evidence
@@ -20,6 +19,7 @@ VERIFICATION_FAILED = 5
 # Some findings end only with the next scan of a node, which comes once a minute.
 DOCTOR_SECS_MAX = 240
 DOCTOR_PAUSE_SECS = 3
+RESERVE_RELEASED = "released its reserve"
 
 
 def read_all(context: Context) -> None:
@@ -39,14 +39,12 @@ def read_all(context: Context) -> None:
 def check_audit_log(context: Context) -> None:
     eu = context.eu
     events = context.history.events()
-    files = [*context.archives, context.export_log("final")]
-    exported = _verify(eu.admin, f"--in {' '.join(files)}")
-    require(Promise.AUDIT, evidence.find_verification_faults("the exported log", exported, first=0))
-    entries = _read_entries(eu, files)
+    entries = _read_entries(context)
+    require(Promise.AUDIT, evidence.find_missing_entries(entries))
     require(Promise.AUDIT, evidence.find_unaudited_revocations(entries, select(events, Revocation)))
     for domain in (eu, context.us):
-        verified = _verify(domain.admin, "")
-        require(Promise.AUDIT, evidence.find_verification_faults(f"the log of {domain.name}", verified))
+        verified = _verify(domain.admin)
+        require(Promise.AUDIT, evidence.find_verification_faults(f"the log of {domain.name}", verified, first=0))
         has_recovered = domain is eu and any(mark.phase == Phase.LOST for mark in select(events, Mark))
         require(Promise.AUDIT, evidence.find_unshipped_entries(_find_gaps(domain, verified["size"]), has_recovered))
 
@@ -54,21 +52,21 @@ def check_audit_log(context: Context) -> None:
 def check_reports(context: Context) -> None:
     """Each account has its own report. That of the shop rests on the entries that the nodes still keep."""
     eu = context.eu
-    entries = _read_entries(eu, [*context.archives, context.export_log("final")])
-    history = f"--history {' '.join(context.archives)}" if context.archives else ""
-    first_kept = eu.admin.call("audit status")["first"]
-    of_shop = [it for it in entries if it.principal.startswith(f"{SHOP}.") and it.index >= first_kept]
-    of_first = [it for it in entries if not it.principal.startswith(f"{SHOP}.")]
+    entries = _read_entries(context)
+    history = f"--audit-archive {ARCHIVE}"
 
     def write_report(client: Client, flags: str) -> str:
         file = context.new_file_name("report", ".html")
         client.call(f"report --since 1d --out {file} {flags}")
         return (eu.folder / file).read_text()
 
+    # The principals of a further account have its name and a dot as a prefix.
+    of_first = [it for it in entries if "." not in it.principal]
     require(Promise.REPORT, evidence.find_unreported_changes(of_first, write_report(eu.admin, history)))
-    require(
-        Promise.REPORT, evidence.find_unreported_changes(of_shop, write_report(context.deployment.shop_operator, ""))
-    )
+    shop_report = write_report(context.deployment.shop_operator, "")
+    first_kept = eu.admin.call("audit status")["first"]
+    of_shop = [it for it in entries if it.principal.startswith(f"{SHOP}.") and it.index >= first_kept]
+    require(Promise.REPORT, evidence.find_unreported_changes(of_shop, shop_report))
     # A recovery that loses entries leaves the residency report incomplete.
     if read_verdict(eu.admin, f"residency report {history}")["verdict"] not in ("ok", "incomplete"):
         require(Promise.BORDERS, ["`residency report` shows a violation"])
@@ -76,59 +74,56 @@ def check_reports(context: Context) -> None:
 
 def check_doctor(context: Context) -> None:
     for domain in (context.eu, context.us):
-        _cure(context, domain)
+        _wait_until_healthy(context, domain)
+        logs = domain.folder.glob("*/log")
+        full = [log.parent.name for log in logs if RESERVE_RELEASED in log.read_text(errors="replace")]
+        require(Promise.DISKS, (f"{machine} has released its reserve" for machine in full))
 
 
-def _cure(context: Context, domain: Domain) -> None:
-    """Applies the remedy of each code once. A code without a remedy here must end by itself."""
-    remedies = _list_remedies(context, domain)
+def _wait_until_healthy(context: Context, domain: Domain) -> None:
+    """Every problem must end by itself."""
     seen: set[str] = set()
     deadline = time.monotonic() + DOCTOR_SECS_MAX
     while not (result := read_verdict(domain.admin, "doctor --strict"))["ok"] and time.monotonic() < deadline:
         for code in sorted({problem["code"] for problem in result["problems"]} - seen):
             context.note(f"doctor shows {code} in {domain.name}")
             seen.add(code)
-            if code in remedies:
-                remedies[code]()
         time.sleep(DOCTOR_PAUSE_SECS)
-    require(Promise.DOCTOR, evidence.find_unsolved_problems(result, seen & remedies.keys()))
+        context.deployment.renew_certificates()
+    require(Promise.DOCTOR, evidence.find_unsolved_problems(result))
 
 
-def _list_remedies(context: Context, domain: Domain) -> dict[str, Callable[[], object]]:
-    """From docs/guides/troubleshooting.md, for the codes that the steps can cause without a fault of the product."""
-
-    def renew_clients() -> None:
-        for client in (context.deployment.app, context.eu.application(agent.PRINCIPAL)):
-            client.call("certificate renew")
-
-    return {
-        "backup-lacks-key": domain.back_up,
-        "backup-missing": domain.back_up,
-        "certificates-expiring": renew_clients,
-        "journal-objects-kept": domain.move_old_journal_objects,
-        "share-not-proved": domain.prove_shares,
-    }
-
-
-def _verify(client: Client, flags: str) -> Json:
-    outcome = client.attempt(f"audit verify {flags}")
+def _verify(client: Client) -> Json:
+    outcome = client.attempt(f"audit verify --audit-archive {ARCHIVE} {LONG_TIMEOUT}")
     if outcome.code not in (0, VERIFICATION_FAILED):
-        raise HarnessError(f"`conclave audit verify {flags}` failed with {outcome}")
+        raise HarnessError(f"`conclave audit verify` failed with {outcome}")
     return json.loads(outcome.stdout) if outcome.code == 0 else {"verified": False, "error": str(outcome)}
 
 
-def _read_entries(domain: Domain, files: list[str]) -> list[evidence.Entry]:
-    """The exports overlap."""
+def _read_entries(context: Context) -> list[evidence.Entry]:
+    """The present history of `eu`, from the nodes and from the files of the archive, which overlap."""
+    eu = context.eu
+    window = context.export_log("final")
+    verified = _verify(eu.admin)
+    require(Promise.AUDIT, evidence.find_verification_faults("the archive", verified, first=0))
+    abandoned = {eu.folder / ARCHIVE / it["file"] for it in verified["other_histories"]}
     entries: dict[int, evidence.Entry] = {}
-    for name in files:
-        with (domain.folder / name).open() as file:
+    for path in set((eu.folder / ARCHIVE).glob("entries/*/*.jsonl.gz")) - abandoned:
+        with gzip.open(path, "rt") as file:
             entries |= {entry.index: entry for entry in evidence.parse_export(file)}
+    with (eu.folder / window).open() as file:
+        entries |= {entry.index: entry for entry in evidence.parse_export(file)}
     return list(entries.values())
 
 
 def _find_gaps(domain: Domain, size: int) -> Json:
     """Looks for the first `size` entries in the events of all machines that the domain has ever had."""
     admin = domain.admin
-    wait_for("the shipping", lambda: admin.call("audit status")["targets"][0]["acknowledged"] >= size, pause_secs=1)
+
+    def is_shipped() -> bool:
+        targets = {target["name"]: target for target in admin.call("audit status")["targets"]}
+        return bool(targets["files"]["acknowledged"] >= size)
+
+    wait_for("the shipping", is_shipped, pause_secs=1)
     files = " ".join(str(file.relative_to(domain.folder)) for file in domain.folder.glob("*/events/*.jsonl"))
     return read_verdict(admin, f"audit gaps --to {size - 1} --in {files}")

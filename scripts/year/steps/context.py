@@ -23,14 +23,15 @@ class Context:
         # Each step gets a new one.
         self.random = Random(seed)
         self.is_link_cut = False
-        # The exports that have the archived entries of `eu`, oldest first.
-        self.archives: list[str] = []
         self._files = itertools.count(1)
         # Multi-region keys that only the residency rule keeps at home. The client `grpc` uses the last one.
         self.pinned_keys: list[str] = []
         history.add(Pin(deployment.keys["invoices"], PINNED_REGIONS))
         self.create_pinned_key()
         self.rights = Rights(deployment, history, seed)
+        # The offline root's certificates last all year, so only the revocation can be the cause of a refusal.
+        for kind in ("certificate", "principal"):
+            self.rights.revoke(self.rights.give(kind))
         clients = create_clients(deployment, library, lambda: self.pinned_keys[-1])
         self.load = Load(history, seed, clients, self.rights.probe_any)
         self.load.encrypt_with_all()

@@ -15,12 +15,12 @@ from year.clients.load import wait_for_verdict
 from year.clients.protocol import ask
 from year.clients.rights import Right
 from year.deployment.commands import insist, read_verdict
-from year.deployment.domain import BACKUPS
+from year.deployment.domain import ARCHIVE, BACKUPS
 from year.deployment.network import CLIENTS, Cut
 from year.deployment.setup import HOME_NODES, STANDBY
 from year.history import Mark, Phase, Verdict
 from year.judge.invariants import read_losses
-from year.judge.promises import judge_history
+from year.judge.promises import Promise, judge_history, require
 from year.steps.context import Context
 from year.steps.routine import SYMMETRIC_KEYS, rotate
 
@@ -63,28 +63,41 @@ def promote_with_loss(context: Context) -> None:
     _repair(context, changes, is_replayed=False)
     _add_nodes(context, HOME_NODES)
     _return_to_normal(context)
+    # The journal still has the keys that the promotion has given up, and no present share opens them.
+    context.eu.move_old_journal_objects()
 
 
 def restore(context: Context) -> None:
-    """All machines are gone. The journal has their last changes, so none of them may be lost."""
+    """All machines are gone. The journal has their last changes, so the clients are neither held nor repaired."""
     eu = context.eu
     rights = _prepare(context)
     _make_changes(context, rights)
     export = context.export_log("history")
-    context.history.add(Mark(Phase.LOST, "all machines"))
+    _record_loss(context, "all machines")
+    # No revoked right may work at any moment.
+    context.history.add(Mark(Phase.CHANGES_REPEATED, "none"))
     eu.kill(*eu.nodes)
 
     first, *others = eu.nodes
-    line = f"backup restore {BACKUPS} --history {export} --hold-clients --yes {eu.shares}"
+    line = f"backup restore {BACKUPS} --history {export} --audit-archive {ARCHIVE} --yes {eu.shares}"
     report = eu.call_on_machine(eu.install(first), line)
+    require(Promise.RIGHTS, context.rights.find_undone_revocations(report["undone"]["changes"]))
     _finish_recovery(context, first)
+    context.rights.probe_all()
+    context.load.encrypt_with_all()
+    context.load.read()
+    judge_history(context.history.events())
     _add_nodes(context, others)
-    _repair(context, report["undone"]["changes"], is_replayed=True)
     _return_to_normal(context)
 
 
+def _record_loss(context: Context, what: str) -> None:
+    context.history.add(Mark(Phase.LOST, what))
+    context.deployment.open_safes()
+
+
 def _prepare(context: Context) -> list[Right]:
-    """Gives a right of each kind, and saves the state on all nodes and in a backup."""
+    """Gives a right of each kind, and waits until all nodes have it."""
     eu = context.eu
 
     def is_partial() -> bool:
@@ -94,7 +107,6 @@ def _prepare(context: Context) -> list[Right]:
     rights = [context.rights.give(kind) for kind in context.rights.kinds]
     # The client will fall back on this pair, which must outlast the recovery.
     context.deployment.app.call("certificate renew")
-    eu.back_up()
     index = max(_applied_indexes(context))
     wait_for("all nodes to apply the log", lambda: min(_applied_indexes(context)) >= index)
     return rights
@@ -121,7 +133,7 @@ def _leave_standby_behind(context: Context) -> Cut:
     eu.serving = HOME_NODES
     context.history.add(Mark(Phase.FAULT, border.wait_for_effect()))
     _make_changes(context, rights)
-    context.history.add(Mark(Phase.LOST, "the home region"))
+    _record_loss(context, "the home region")
     return border
 
 
@@ -131,7 +143,7 @@ def _promote_standby(context: Context, has_journal: bool) -> None:
     standby.stop()
     line = f"standby promote --hold-clients --switched-off {','.join(HOME_NODES)} {eu.shares} --timeout 60"
     repository = eu.folder / BACKUPS
-    moved = repository.rename(repository if has_journal else eu.folder / "unmounted")
+    moved = repository.rename(repository if has_journal else repository.with_name("unmounted"))
     eu.call_on_machine(standby, line)
     moved.rename(repository)
     _finish_recovery(context, STANDBY)
@@ -146,7 +158,6 @@ def _finish_recovery(context: Context, name: str) -> None:
     if eu.operator.call(f"recover finish {eu.shares}")["restoring_keys"]:
         insist(eu.operator, "principal list")
     eu.settle()
-    eu.back_up()
 
 
 def _list_lost_changes(context: Context) -> list[Json]:

@@ -1,16 +1,14 @@
-"""The steps of ordinary months."""
+"""The steps of ordinary months, which need nothing from the safe."""
 
+import time
 from collections.abc import Iterable
-from contextlib import closing
 
-from lib.harness import web
-from lib.harness.client import Json, encode
+from lib.harness.client import Json
 from lib.harness.waiting import HarnessError, wait_for
-from year.clients.rights import Right
+from year.clients.catalog import SHOP_CLIENTS
 from year.deployment.commands import insist
-from year.deployment.domain import BACKUPS, OPERATOR
-from year.deployment.setup import KEYS, RULE_NAME, SHOP_KEY, STANDBY
-from year.history import Loss, Sighting, select
+from year.deployment.setup import KEYS, RULE_NAME, SHOP, SHOP_KEY, STANDBY
+from year.history import Sighting, Suspension
 from year.steps.context import Context
 
 # The aliases of the keys that can rotate.
@@ -19,7 +17,6 @@ KEYS_PER_ROTATION = 3
 RIGHTS_PER_REVOCATION = 3
 # Speed is not the subject, and the machine is busy.
 DRILL_FLAGS = "--rto 10m --report-dir drills"
-PADDING_BYTES = 8_000
 
 
 def serve(context: Context) -> None:
@@ -49,62 +46,25 @@ def rotate_root(context: Context) -> None:
         context.eu.settle()
 
 
-def replace_node(context: Context) -> None:
-    """docs/guides/nodes.md"""
-    name = context.random.choice(context.eu.serving)
-    context.eu.kill(name)
-    operator, arguments = context.eu.start_new_machines([name])
-    # Soon after a restart, the others may not have verified their audit history yet.
-    insist(operator, f"node replace {arguments}")
-
-
-def let_operator_leave(context: Context) -> None:
-    """docs/guides/rekeying.md. The operator has held a share."""
-    eu = context.eu
-    rights = context.rights
-    name = rights.new_name("dana")
-    eu.create_principal(name, "operator")
-    roles = Right(name, rights.running(name, "principal list"), f"principal remove {name}", "DeletePrincipal", name)
-    proof = rights.running(OPERATOR, f"operator prove --share-file shares-{eu.generation}/operator-share-1")
-    share = Right(f"the share of {name}", proof, revocation="", action="DealOperatorShares", marker="")
-    rights.prove(roles)
-    rights.prove(share)
-    eu.admin.call(f"certificate revoke --file pki/{name}.pem --reason 'has left'")
-    rights.revoke(roles)
-    eu.replace_shares()
-    rights.record_revocation(share)
-    context.deployment.link()
-
-
 def drill(context: Context) -> None:
     """docs/guides/drills.md"""
     eu = context.eu
     target = context.random.choice(["leader", f"region {eu.region_of[STANDBY]}"])
-    eu.back_up()
     insist(eu.admin, f"drill {target} --check")
     eu.admin.call(f"drill {target} --duration 10s --baseline 1s {DRILL_FLAGS}")
 
 
-def drill_restore(context: Context) -> None:
-    """docs/guides/drills.md"""
-    eu = context.eu
-    # The journal still has the keys that a promotion has given up, and no present share opens them.
-    if select(context.history.events(), Loss):
-        eu.move_old_journal_objects()
-    eu.back_up()
-    source = f"--from {BACKUPS} --key {context.deployment.keys['invoices']} --region {eu.regions[0]}"
-    eu.admin.call(f"drill restore {source} {DRILL_FLAGS} {eu.shares}")
-
-
-def archive(context: Context) -> None:
-    """docs/guides/audit.md"""
-    admin = context.eu.admin
-    _fill_segment(context)
-    context.eu.back_up()
-    context.archives.append(context.export_log("archive"))
-    line = f"audit archive --yes --in {' '.join(context.archives)}"
-    # Shipping must catch up, and a majority of the clocks must pass the time of the last entry.
-    wait_for("the archiving", lambda: insist(admin, line)["removed"], pause_secs=1)
+def suspend_team(context: Context) -> None:
+    """docs/guides/accounts.md"""
+    operator = context.eu.operator
+    requested = time.time()
+    operator.call(f"account suspend {SHOP} --reason incident --yes")
+    since = time.time()
+    context.load.wait_for_refusals(SHOP_CLIENTS)
+    context.load.encrypt_with_all(without=SHOP_CLIENTS)
+    until = time.time()
+    operator.call(f"account resume {SHOP}")
+    context.history.add(Suspension(SHOP_CLIENTS, requested, since, until))
 
 
 def try_borders(context: Context) -> None:
@@ -124,7 +84,8 @@ def try_borders(context: Context) -> None:
     for key in context.pinned_keys[-2:]:
         attempt(f"key untag {key} --tag data", [key])
         attempt(f"key replicate {key} --to {us.name}", [key])
-    attempt(f"domain set --regions {','.join(eu.regions + us.regions)} {eu.shares}", context.pinned_keys[-1:])
+    if eu.safe.is_open:
+        attempt(f"domain set --regions {','.join(eu.regions + us.regions)} {eu.shares}", context.pinned_keys[-1:])
     for domain in (eu, us):
         shown = domain.admin.call("domain show")
         regions = sorted({node["region"] for node in shown["nodes"]} | set(shown["placement"]["regions"]))
@@ -147,35 +108,3 @@ def _rotate(context: Context, alias: str) -> None:
         wait_for(
             f"the new version of {alias}", lambda: client.call(f"key describe {key}")["versions"] > before["versions"]
         )
-
-
-def _fill_segment(context: Context) -> None:
-    """Only a full segment of the audit log can be archived. Large encryption contexts fill one soon."""
-    node = context.eu.nodes[context.eu.settle()["leader"]]
-    client = context.eu.admin.at(node.api)
-    key = context.deployment.keys["invoices"]
-    # A packed entry has each text once, so the two contexts differ.
-    source = {"source": "s" * PADDING_BYTES}
-    destination = {"destination": "d" * PADDING_BYTES}
-
-    def newest_segment() -> str:
-        return max(path.name for path in node.folder.glob("data/domains/*/audit/*.seg"))
-
-    with closing(web.Connections()) as connections:
-
-        def call(operation: str, **request: Json) -> Json:
-            response = web.call_aws(client, operation, request, connections=connections)
-            if "__type" in response:
-                raise HarnessError(f"{operation} failed: {response}")
-            return response
-
-        blob = call("Encrypt", KeyId=key, Plaintext=encode(b"hello"), EncryptionContext=source)["CiphertextBlob"]
-        segment = newest_segment()
-        while newest_segment() == segment:
-            call(
-                "ReEncrypt",
-                CiphertextBlob=blob,
-                SourceEncryptionContext=source,
-                DestinationKeyId=key,
-                DestinationEncryptionContext=destination,
-            )

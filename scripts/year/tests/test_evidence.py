@@ -34,6 +34,10 @@ class AuditLog(unittest.TestCase):
         for change in ({"verified": False}, {"first": 9}, {"nodes": [{"id": "n1", "agrees": False, "detail": ""}]}):
             self.assertEqual(count(evidence.find_verification_faults("log", good | change, first=0)), 1)
 
+    def test_the_log_has_every_index(self):
+        for indexes, gaps in (([2, 0, 1], 0), ([1, 2], 1), ([0, 2, 5], 2)):
+            self.assertEqual(count(evidence.find_missing_entries([replace(ENTRY, index=it) for it in indexes])), gaps)
+
     def test_each_revocation_needs_its_successful_entry(self):
         revocations = [Revocation("dana-001", "RevokeCertificate", "dana-001")]
         self.assertEqual(count(evidence.find_unaudited_revocations([ENTRY], revocations)), 0)
@@ -65,9 +69,8 @@ class Report(unittest.TestCase):
 
 
 class Doctor(unittest.TestCase):
-    def test_a_problem_fails_with_and_without_a_remedy(self):
-        self.assertEqual(count(evidence.find_unsolved_problems({"ok": True, "problems": []}, {"backup-old"})), 0)
-        self.assertEqual(count(evidence.find_unsolved_problems({"ok": False, "problems": []}, ())), 1)
+    def test_any_problem_fails(self):
+        self.assertEqual(count(evidence.find_unsolved_problems({"ok": True, "problems": []})), 0)
+        self.assertEqual(count(evidence.find_unsolved_problems({"ok": False, "problems": []})), 1)
         result = {"ok": False, "problems": [{"code": "backup-old", "message": "", "next_step": ""}]}
-        self.assertIn("outlasts its remedy", next(evidence.find_unsolved_problems(result, {"backup-old"})))
-        self.assertIn("does not end by itself", next(evidence.find_unsolved_problems(result, ())))
+        self.assertIn("backup-old", next(evidence.find_unsolved_problems(result)))

@@ -13,6 +13,7 @@ from year.history import (
     Pin,
     Revocation,
     Sighting,
+    Suspension,
     Verdict,
     parse_events,
 )
@@ -66,6 +67,16 @@ class Promises(unittest.TestCase):
         judge_history([REVOCATION, *DISASTER, probe(9.5, OK), probe(12, REFUSED), probe(25, OK)])
         for time in (11, 31, 50):
             self.assert_broken(Promise.RIGHTS, REVOCATION, *DISASTER, probe(time, OK))
+
+    def test_a_suspension_stops_only_its_clients_and_only_while_it_lasts(self):
+        suspension = Suspension(["aws"], requested=10, since=12, until=20, time=22)
+        for verdict in (OK, REFUSED):
+            judge_history([encrypt(1), suspension, decrypt(11, verdict), decrypt(19.5, verdict)])
+        judge_history([encrypt(1), suspension, decrypt(15, REFUSED)])
+        self.assert_broken(Promise.RIGHTS, encrypt(1), suspension, decrypt(15, OK))
+        self.assert_broken(Promise.RIGHTS, suspension, encrypt(15))
+        self.assert_broken(Promise.CIPHERTEXTS, encrypt(1), suspension, decrypt(23, REFUSED))
+        self.assert_broken(Promise.CIPHERTEXTS, encrypt(1), Suspension(["shop"], 10, 12, 20, 22), decrypt(15, REFUSED))
 
     def test_a_pinned_key_may_exist_only_in_its_regions(self):
         judge_history([PIN, Sighting("eu", ["k"], ["paris"]), Sighting("us", ["other"], ["virginia"])])

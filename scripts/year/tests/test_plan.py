@@ -1,6 +1,7 @@
 import unittest
+from itertools import pairwise
 
-from year.plan import CLOSING, RUN_UNDER_FAULTS, Fault, Item, Step, make_plan
+from year.plan import CEREMONIES, CLOSING, DISASTERS, RUN_UNDER_FAULTS, Fault, Item, Step, make_plan
 
 
 class Plan(unittest.TestCase):
@@ -14,6 +15,12 @@ class Plan(unittest.TestCase):
             self.assertEqual({item.step for item in plan}, set(Step))
             self.assertEqual({item.fault for item in plan if item.step in RUN_UNDER_FAULTS}, set(Fault))
             self.assertEqual([item.step for item in plan[-len(CLOSING) :]], CLOSING)
+
+    def test_the_share_holders_come_only_for_a_disaster(self):
+        for seed in range(20):
+            steps = [Step.SERVE, *(item.step for item in make_plan(seed, is_short=False))]
+            earlier = {before for before, step in pairwise(steps) if step in CEREMONIES}
+            self.assertLessEqual(earlier, DISASTERS | CEREMONIES)
 
     def test_a_printed_plan_can_be_typed(self):
         plan = make_plan(3, is_short=False)
