@@ -98,4 +98,5 @@ def _run_item(context: Context, item: Item) -> None:
         context.load.encrypt_with_all()
         routine.try_borders(context)
     context.load.check()
+    volume.check_disks(context)
     judge_history(context.history.events())

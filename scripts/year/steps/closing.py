@@ -19,7 +19,6 @@ VERIFICATION_FAILED = 5
 # Some findings end only with the next scan of a node, which comes once a minute.
 DOCTOR_SECS_MAX = 240
 DOCTOR_PAUSE_SECS = 3
-RESERVE_RELEASED = "released its reserve"
 
 
 def read_all(context: Context) -> None:
@@ -75,9 +74,6 @@ def check_reports(context: Context) -> None:
 def check_doctor(context: Context) -> None:
     for domain in (context.eu, context.us):
         _wait_until_healthy(context, domain)
-        logs = domain.folder.glob("*/log")
-        full = [log.parent.name for log in logs if RESERVE_RELEASED in log.read_text(errors="replace")]
-        require(Promise.DISKS, (f"{machine} has released its reserve" for machine in full))
 
 
 def _wait_until_healthy(context: Context, domain: Domain) -> None:

@@ -45,8 +45,7 @@ def promote(context: Context) -> None:
         _watch_old_group_stop(context, witness, border)
         eu.kill(*HOME_NODES)
     from_link.end()
-    _add_nodes(context, HOME_NODES)
-    _return_to_normal(context)
+    _fail_back(context)
 
 
 def promote_with_loss(context: Context) -> None:
@@ -61,8 +60,7 @@ def promote_with_loss(context: Context) -> None:
         if loss.key != context.deployment.keys["orders"]:
             context.history.add(loss)
     _repair(context, changes, is_replayed=False)
-    _add_nodes(context, HOME_NODES)
-    _return_to_normal(context)
+    _fail_back(context)
     # The journal still has the keys that the promotion has given up, and no present share opens them.
     context.eu.move_old_journal_objects()
 
@@ -219,6 +217,14 @@ def _is_sealed(context: Context, name: str) -> bool:
     eu = context.eu
     printed = eu.cluster.client(eu.nodes[name]).attempt("operator status --timeout 10").stdout
     return bool(printed) and any((it["id"], it["state"]) == (name, "sealed") for it in json.loads(printed)["nodes"])
+
+
+def _fail_back(context: Context) -> None:
+    """The standby's old data would otherwise take a third of its disk."""
+    _add_nodes(context, HOME_NODES)
+    _return_to_normal(context)
+    for old_data in (context.eu.nodes[STANDBY].folder / "data").glob("before-promotion-*"):
+        shutil.rmtree(old_data)
 
 
 def _add_nodes(context: Context, names: Sequence[str]) -> None:

@@ -6,6 +6,7 @@ from lib.harness import web
 from lib.harness.client import Json, encode
 from lib.harness.waiting import HarnessError, wait_for
 from year.deployment.storage import DISK_MIB
+from year.judge.promises import Promise, require
 from year.plan import YEAR, Step
 from year.steps.context import Context
 
@@ -13,6 +14,7 @@ SEGMENT_MIB = 16
 # All busy months together would fill a disk.
 SEGMENTS_PER_MONTH = -(-DISK_MIB // (SEGMENT_MIB * YEAR[Step.BUSY_MONTH]))
 PADDING_BYTES = 8_000
+RESERVE_RELEASED = "released its reserve"
 
 
 def serve_busy_month(context: Context) -> None:
@@ -29,6 +31,13 @@ def serve_busy_month(context: Context) -> None:
         wait_until_trimmed(sizes[-3] if len(sizes) >= 3 else 0)
     wait_until_trimmed(sizes[-1])
     context.note(f"{SEGMENTS_PER_MONTH} segments of {SEGMENT_MIB} MiB are in the archive")
+
+
+def check_disks(context: Context) -> None:
+    """A node's log also tells of a disk that was full only for a moment."""
+    logs = [log for domain in (context.eu, context.us) for log in domain.folder.glob("*/log")]
+    full = [log.parent.name for log in logs if RESERVE_RELEASED in log.read_text(errors="replace")]
+    require(Promise.DISKS, (f"{machine} has {RESERVE_RELEASED}" for machine in full))
 
 
 def fill_segment(context: Context) -> None:
