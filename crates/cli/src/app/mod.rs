@@ -30,10 +30,11 @@ use self::destination::{Destination, load_profiles};
 pub(crate) use self::profiles::{Profile, Profiles};
 use self::progress::{SPINNER_AFTER, SPINNERS};
 pub(crate) use self::signals::StopSignals;
+use crate::files::{read_pem, skipped};
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
 use crate::output::{Format, stderr, stdout_for_json, stdout_for_text};
 use crate::tls_files::{Fallback, has_previous, have_common_file, load_tls, reload_forever};
-use crate::{error::CliError, files::read_pem, recovery_file, service};
+use crate::{error::CliError, recovery_file, service};
 
 /// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
@@ -353,6 +354,12 @@ impl App {
             Format::Table if service::has_begun() => self.print_note(text),
             Format::Table => self.spinners.suspend(|| self.print_note(text)),
         }
+    }
+
+    /// Reports a warning that scripts need too. JSON output has it in the object `warnings` on
+    /// stderr, after the command has succeeded.
+    pub(crate) fn report_warning(&self, warning: &str) {
+        self.spinners.suspend(|| skipped::warn(warning));
     }
 
     /// Asks a question on the terminal, and fails unless the user types "yes".

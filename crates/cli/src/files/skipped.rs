@@ -1,4 +1,5 @@
-//! Warns of the files and lines that a command goes on without.
+//! Warns of the files and lines that a command goes on without, and collects all warnings for
+//! JSON output that arise while a command runs.
 //!
 //! The list belongs to the process, like standard error, so that a reader needs no `App`.
 

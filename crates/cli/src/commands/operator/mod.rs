@@ -160,7 +160,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
         OperatorCommand::Recover(RecoverArgs { share_files, start_codes }) => {
             let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
-            clock_warning::warn_of_wrong_clock(app, &client).await;
+            clock_warning::warn_of_wrong_clock(app, &client, share_files.is_empty()).await;
             let shares = read_or_prompt(app, &share_files)?;
             let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
             let RecoveredNode { state, share_epoch, alone, clients_held, .. } = &reply.value;

@@ -29,7 +29,7 @@ pub(super) async fn run(
     start_key: &StartKey,
     share_files: &[PathBuf],
 ) -> Result<(), CliError> {
-    warn_of_wrong_clock(app, client).await;
+    warn_of_wrong_clock(app, client, share_files.is_empty()).await;
     let reply = if share_files.is_empty() {
         prompt_for_shares(app, client, start_key).await?
     } else {

@@ -46,7 +46,8 @@ pub(super) async fn run(
     }
     let client = app.client()?;
     let pinned: Vec<_> = client.endpoints().map(|it| client.at(it)).collect::<Result<_, _>>()?;
-    join_all(pinned.iter().map(|node| warn_of_wrong_clock(app, node))).await;
+    join_all(pinned.iter().map(|node| warn_of_wrong_clock(app, node, share_files.is_empty())))
+        .await;
     let shares = read_or_prompt(app, share_files)?;
     let at = async |endpoint: &Endpoint| {
         let mut node = String::new();

@@ -178,8 +178,9 @@ fn opening_under_a_wrong_clock_warns_and_the_standstill_fails_doctor_and_keeps_b
     cluster.terminate("n1");
     shift_all(&clocks, 8 * DAY);
     cluster.restart("n1");
-    for (line, share) in [("operator unseal", 1), ("operator unseal --all", 2)] {
+    for (line, share) in [("operator unseal", 1), ("--output json operator unseal --all", 2)] {
         let warning = submit_share(&cluster, line, share);
+        assert_eq!(warning.starts_with(r#"{"warnings":["#), line.contains("json"), "{warning}");
         assert!(warning.contains("s ahead of this machine's clock"), "{line}: {warning}");
     }
     cluster.unseal_all(&["n1"]);
