@@ -29,6 +29,12 @@ pub(super) async fn run(
     start_key: &StartKey,
     share_files: &[PathBuf],
 ) -> Result<(), CliError> {
+    let endpoints = client.endpoints().len();
+    if endpoints > 1 {
+        app.print_warning(&format!(
+            "Only the first of {endpoints} endpoints gets the shares. To unseal every sealed node, add --all."
+        ));
+    }
     warn_of_wrong_clock(app, client, share_files.is_empty()).await;
     let reply = if share_files.is_empty() {
         prompt_for_shares(app, client, start_key).await?

@@ -144,6 +144,11 @@ fn one_command_unseals_all_nodes_and_doctor_compares_before_and_after() {
     let (is_done, nodes) = unseal(command(&[1, 2, 3]));
     assert!(is_done && nodes.iter().all(|node| node.contains("no share was sent")), "{nodes:?}");
 
+    let mut single = cluster.cli();
+    single.args(["operator", "unseal", "--share-file"]).arg(cluster.share_file(1));
+    let note = String::from_utf8(single.output().unwrap().stderr).unwrap();
+    assert!(note.contains("first of 3 endpoints") && note.contains("add --all"), "{note}");
+
     run(cluster.cli().args(["operator", "rotate-root"]));
     let report = wait_for("doctor to pass", LONG, || {
         let (code, report) = doctor(cluster.cli(), &["--after", before]);
