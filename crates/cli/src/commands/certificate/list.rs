@@ -34,7 +34,7 @@ pub(crate) struct ListArgs {
     /// Only the valid certificates that end by this time, such as 7d, and have no successor.
     #[arg(long, value_name = "TIME", conflicts_with = "all")]
     expiring: Option<FutureTime>,
-    /// Also list expired and replaced certificates, and used tokens.
+    /// Also list replaced certificates, which still work, expired certificates and used tokens.
     #[arg(long)]
     all: bool,
     /// List the certificates of all accounts, for example before a change of the CA.
@@ -52,6 +52,7 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     let mut certificates = app.wait("listing", all_pages(&client, request)).await?.items;
     mark_replaced(&mut certificates);
     certificates.retain(|it| args.selects_owner(it));
+    let replaced = certificates.iter().filter(|it| it.is_in(CertificateState::Replaced)).count();
     let (total, now_ms) = (certificates.len(), now_ms());
     match args.expiring.map(|time| time.ms(SystemTime::now())) {
         Some(ms) => {
@@ -72,6 +73,12 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     if args.expiring.is_none() && total > listed.len() {
         let hidden = total - listed.len();
         app.print_warning(&format!("--all lists {hidden} more: expired, replaced or used."));
+        if replaced > 0 {
+            app.report_warning(&format!(
+                "replaced certificates still work until they expire, and this list leaves out \
+                 {replaced}; add --all to see them"
+            ));
+        }
     }
     Ok(())
 }

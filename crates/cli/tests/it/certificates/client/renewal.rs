@@ -79,6 +79,12 @@ fn a_renewal_always_leaves_a_usable_pair() {
     assert_eq!(mode(&dir.join("key-user.key.previous")), 0o640);
     let listed = succeed(&cluster, "certificate list --principal key-user")["certificates"].clone();
     assert_eq!((&listed[0]["renewed_from"], &listed[1]), (&json!(first.0), &json!(null)));
+    for (flags, is_left_out) in [("", true), (" --output json", true), (" --all", false)] {
+        let line = format!("certificate list --principal key-user{flags}");
+        let output = cluster.cli().args(line.split(' ')).output().unwrap();
+        let warning = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(warning.contains("leaves out 1; add --all"), is_left_out, "{line}: {warning}");
+    }
 
     // A crash between the two renames.
     let renewed = read_tree(&dir);
