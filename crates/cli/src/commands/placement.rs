@@ -51,3 +51,33 @@ pub(crate) fn goal_line(placement: &PlacementStatus) -> String {
     })
     .to_string()
 }
+
+/// Like [`goal_line`], but promises no survival during an outage. A node judges the goal by the
+/// members, whether or not they run.
+pub(crate) fn current_goal_line(placement: &PlacementStatus, has_quorum: bool) -> String {
+    if has_quorum || !placement.goal_met || placement.survive.is_empty() {
+        return goal_line(placement);
+    }
+    let goal = printable(&placement.survive);
+    format!("{goal}: NO quorum now. The members meet the goal only while they all serve.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_goal_is_not_called_met_without_a_quorum() {
+        for (survive, goal_met, has_quorum, expected) in [
+            ("zone", true, true, "zone: met."),
+            ("zone", true, false, "zone: NO quorum now."),
+            ("zone", false, false, "zone: NOT met."),
+            ("", true, false, "none"),
+        ] {
+            let survive = survive.to_owned();
+            let placement = PlacementStatus { survive, goal_met, ..Default::default() };
+            let line = current_goal_line(&placement, has_quorum);
+            assert!(line.starts_with(expected), "{line}");
+        }
+    }
+}

@@ -28,7 +28,7 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::placement::goal_line,
+    commands::placement::current_goal_line,
     error::CliError,
     output::{lines, or_dash, printable, table},
     time::utc,
@@ -135,6 +135,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             let readiness = readiness.map(|it| restart_readiness::summary(it, &status.nodes));
             let placement = status.placement.as_ref();
             let regions = placement.map(|it| it.regions.join(", "));
+            let goal = placement.map(|it| current_goal_line(it, has_quorum(status)));
             let text = lines([
                 ("cluster", or_dash(&status.cluster)),
                 ("domain", or_dash(&status.domain)),
@@ -144,7 +145,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("version of the nodes", or_dash(&versions(&status.nodes))),
                 ("nodes that may stop", or_dash(&spare_voters(status))),
                 ("allowed regions", or_dash(&regions.unwrap_or_else(|| "any".to_owned()))),
-                ("survival goal", placement.map_or_else(|| "none".to_owned(), goal_line)),
+                ("survival goal", goal.unwrap_or_else(|| "none".to_owned())),
                 ("node shares needed to open", status.share_threshold.to_string()),
                 ("operator shares needed", operators),
                 ("restart readiness", or_dash(&readiness.unwrap_or_default())),
