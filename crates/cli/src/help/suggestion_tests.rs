@@ -59,6 +59,7 @@ fn a_usual_other_name_leads_to_the_right_one() {
         ("audit archive --dry-run", "pass --check"),
         ("backup restore b --check", "pass --dry-run"),
         ("recover begin --dry-run", "`conclave recover inspect`"),
+        ("standby promote --yes", "name them with --switched-off"),
         ("node remove n --dry-run", "has no dry run"),
         ("key list -o json", "--output json"),
         ("encrypt k -o f", "--out for a file"),

@@ -111,6 +111,11 @@ impl<'a> KnownCommand<'a> {
                 .starts_with('-')
                 .then(|| "name a command first; its flags follow its name".to_owned());
         }
+        if self.path == ["standby", "promote"] && has("--yes -y", unknown) {
+            let tip = "the command asks only if writes may be lost; make sure that the silent \
+                       members are switched off, and then name them with --switched-off";
+            return Some(tip.to_owned());
+        }
         if !has(DRY_RUN_FLAGS, unknown) {
             return same.map(|name| format!("pass --{name}"));
         }
