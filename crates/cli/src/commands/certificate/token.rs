@@ -21,8 +21,11 @@ use crate::values::parse_fingerprint;
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
-    /// The name of the new principal. No principal or node has or had this name, unless you pass
-    /// --replace, or --machines without --role.
+    /// The name of the new principal. No principal, approver or node has this name, and no principal
+    /// had it, unless you pass --replace, or --machines without --role.
+    ///
+    /// To fetch the unused token of a new account's first operator again, give that operator's name,
+    /// with `--role operator` and --person.
     name: PrincipalName,
     /// A role from `conclave role list`; repeat for several.
     #[arg(long = "role", value_name = "ROLE")]
@@ -31,21 +34,25 @@ pub(crate) struct TokenArgs {
     /// marked person.
     ///
     /// Always needs a second person. The principal keeps its roles, its tags and its second factor.
-    /// The use of the token revokes its other certificates, and deletes its access keys.
+    /// The use of the token revokes its other certificates, deletes its access keys and approval
+    /// requests, and ends its temporary roles.
     #[arg(long, conflicts_with = "roles")]
     replace: bool,
     /// Enrol a marked person, who has got this fingerprint from `conclave certificate enrol --new-key`.
     ///
     /// The token then works only for that key. Always needs a second person, who confirms the fingerprint.
+    /// The terms of the issuing CA must name people.
     #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint, conflicts_with = "replace")]
     person: Option<[u8; 32]>,
     /// Let up to this many machines enrol as NAME, which is no operator, approver or marked person.
     ///
     /// With --role, NAME is new. Otherwise it exists, and keeps its credentials unless you pass
-    /// --replace. Always needs a second person.
+    /// --replace. Always needs a second person. The terms of the issuing CA must allow `machines`.
     #[arg(long, value_name = "COUNT", conflicts_with = "person", value_parser = clap::value_parser!(u32).range(1..=i64::from(MACHINES_MAX)))]
     machines: Option<u32>,
     /// You are the last marked person of your team, so a marked operator of the first account approves.
+    ///
+    /// Needs --person, and the terms of the issuing CA must allow `successors`.
     #[arg(long, requires = "person")]
     successor: bool,
     /// The lifetime of the token, at most 7d.
