@@ -109,7 +109,7 @@ pub use config::{
     ReplicaConfig, SNAPSHOT_EVERY,
 };
 pub use counters::{Counter, Counters};
-pub use disk::{FileError, ReserveState, ReserveStatus};
+pub use disk::{FileError, ReserveState, ReserveStatus, remove_reserve};
 pub use fence::{Challenge, FENCE_TIMEOUT, FenceStatus};
 pub use histogram::Histogram;
 pub use history::{HistoryCopy, HistorySurvey};

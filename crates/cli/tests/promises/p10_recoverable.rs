@@ -128,7 +128,9 @@ fn a_standby_is_promoted_with_a_hold_and_the_lost_region_returns() {
     cluster.kill("n2");
 
     let data_dir = cluster.node("n3").data_dir.clone();
-    let domains = read_tree(&data_dir.join("domains"));
+    let mut domains = read_tree(&data_dir.join("domains"));
+    // The old files lose only their disk reserve.
+    domains.retain(|path, _| path.file_stem().is_none_or(|name| name != "reserve"));
     assert_refused(promote(&cluster, "n3", "--switched-off n9"), "n9 is no member");
     assert_refused(promote(&cluster, "n3", "--switched-off n1"), "--switched-off n1,n2");
     let promoted = promote(&cluster, "n3", "--switched-off n1,n2 --hold-clients").unwrap();

@@ -5,7 +5,7 @@ mod mac;
 mod reserve;
 
 pub use self::files::FileError;
-pub use self::reserve::{ReserveState, ReserveStatus};
+pub use self::reserve::{ReserveState, ReserveStatus, remove_reserve};
 
 pub(crate) use self::files::{
     OnFile, REMEDY, create_dir, create_file, is_out_of_space, is_transient, no_follow, open_file,

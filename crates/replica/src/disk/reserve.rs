@@ -184,6 +184,14 @@ impl Reserve {
     }
 }
 
+/// Deletes the reserve in the directory of a stopped replica. A failure only wastes space, and a
+/// replica that starts there again creates a new reserve.
+pub fn remove_reserve(dir: &Path) {
+    for name in [FILE, TEMP_FILE] {
+        let _ = fs::remove_file(dir.join(name));
+    }
+}
+
 /// The space that an unprivileged process may still use. `None` if the file system does not tell.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     let disk = statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
@@ -257,6 +265,8 @@ mod tests {
         assert_eq!(restarted().state, Released);
         reserve.adjust(0, false);
         assert_eq!(restarted().held_bytes / MIB, 64);
+        remove_reserve(dir.path());
+        assert_eq!(restarted().state, Missing);
     }
 
     #[test]

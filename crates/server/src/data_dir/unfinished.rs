@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_proto::record::StagedKeys;
 use conclave_proto::seal::{NodeIdentity, Recovered};
+use conclave_replica::remove_reserve;
 use prost::Message;
 
 use crate::data_dir::domain::{DomainDir, SAVED_KEYS};
@@ -64,8 +65,12 @@ impl DataDir {
         self.path.join(format!("before-promotion-{raft_id}"))
     }
 
-    /// Moves the domain of the member `raft_id` to [`Self::old_files`].
+    /// Moves the domain of the member `raft_id` to [`Self::old_files`], without its disk reserve,
+    /// which nothing would release there.
     pub(crate) fn move_aside(&self, raft_id: u64) -> Result<(), DataDirError> {
+        if let Some(domain) = scan_domains(&self.path.join(DOMAINS))?.0 {
+            remove_reserve(&domain.path);
+        }
         let aside = self.old_files(raft_id);
         create_private_dir(&aside)?;
         sync_dir(&self.path)?;
@@ -182,7 +187,9 @@ mod tests {
         for steps in 1..=4 {
             let temp = tempfile::tempdir().unwrap();
             let dir = DataDir::open(temp.path()).unwrap();
-            dir.create_domain([7; 16], 3, "n3").unwrap().put_share(1, b"wrapped").unwrap();
+            let standby = dir.create_domain([7; 16], 3, "n3").unwrap();
+            standby.put_share(1, b"wrapped").unwrap();
+            fs::write(standby.path.join("reserve"), "").unwrap();
             let staged = dir.begin_unfinished([7; 16]).unwrap();
             if steps >= 2 {
                 staged.complete(9, &Recovered { format: FORMAT, ..Default::default() }).unwrap();
@@ -202,6 +209,7 @@ mod tests {
                 old = open_read_only(&dir.old_files(3)).unwrap().1.unwrap();
             }
             assert_eq!((old.raft_id, old.shares().unwrap()), (3, vec![(1, b"wrapped".to_vec())]));
+            assert_eq!(old.path.join("reserve").exists(), steps < 3);
         }
     }
 }
