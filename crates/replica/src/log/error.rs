@@ -39,6 +39,12 @@ pub enum OpenError {
         "the Raft log {path:?} has format {found}, this version reads {known}; run the version that wrote the log"
     )]
     Format { path: PathBuf, found: u32, known: u32 },
+    /// The checksums of the record and of its sectors are valid.
+    #[error(
+        "the Raft log {path:?} was written by a newer version: batch {batch} holds a record of \
+         unknown kind {kind}; keep the files, and run the version that wrote the log"
+    )]
+    UnknownKind { path: PathBuf, batch: u64, kind: u8 },
 }
 
 /// The kind and the place of damage in the log.
@@ -68,8 +74,6 @@ pub enum Damage {
     Record { segment: u32, batch: u64 },
     #[error("an entry in batch {batch} of segment {segment:08x} cannot be read: {source}")]
     EntryRecord { segment: u32, batch: u64, source: CodecError },
-    #[error("batch {batch} holds a record of unknown kind {kind}, maybe of a newer version")]
-    Kind { batch: u64, kind: u8 },
     #[error("entry {index} fails its checksum")]
     Checksum { index: u64 },
     #[error("entry {index} cannot be read: {source}")]

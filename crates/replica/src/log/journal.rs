@@ -317,7 +317,7 @@ mod tests {
 
     use super::*;
     use crate::log::dir::OsDir;
-    use crate::log::format::record::{Record, decode};
+    use crate::log::format::record::{Record, decode, frame};
     use crate::types::{Command, Entry, Leader, LogId, Payload};
 
     const OWNER: LogOwner = LogOwner { domain: [7; 16], raft_id: 1 };
@@ -351,6 +351,23 @@ mod tests {
                 (_, len) => payload = payload.slice(len..),
             }
         }
+    }
+
+    #[test]
+    fn a_record_of_unknown_kind_is_damage_only_if_it_fails_its_checksum() {
+        let refusal = |flipped_bits: u8| {
+            let dir = tempfile::tempdir().unwrap();
+            let lock = || OsDir::lock(dir.path()).unwrap().unwrap();
+            create_first_segment(&lock(), OWNER, SEGMENT_BYTES).unwrap();
+            let (mut journal, _) = open(dir.path());
+            frame(200, &mut journal.payload, |body| body.push(1));
+            journal.payload[0] ^= flipped_bits;
+            journal.commit(None).unwrap();
+            close(journal);
+            Journal::open(Arc::new(lock()), OWNER, SEGMENT_BYTES, &mut MemoryLog::default()).err()
+        };
+        assert!(matches!(refusal(0), Some(ReplayError::UnknownKind { batch: 2, kind: 200 })));
+        assert!(matches!(refusal(1), Some(ReplayError::Damage(Damage::Record { batch: 2, .. }))));
     }
 
     #[test]

@@ -14,6 +14,8 @@
 //! - A *torn batch* is the last batch of the log, and its missing sectors are zeros. The batch was
 //!   never acknowledged, and is erased.
 //! - Any other invalid content is *damage*. The files stay unchanged.
+//!
+//! A record with valid checksums and an unknown kind is from a newer version, and is refused too.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -49,6 +51,7 @@ pub(super) enum ReplayError {
     Io(io::Error),
     Damage(Damage),
     Format(u32),
+    UnknownKind { batch: u64, kind: u8 },
 }
 
 impl From<io::Error> for ReplayError {
@@ -294,7 +297,7 @@ impl Replay<'_> {
         let mut offset = 0;
         loop {
             let decoded = decode(&batch.payload.slice(offset..));
-            let record = decoded.map_err(|error| segment.record_damage(batch, error))?;
+            let record = decoded.map_err(|error| segment.record_error(batch, error))?;
             let expects_prologue = batch.first == FIRST_BATCH_SECTOR && offset == 0;
             let (start, offset_in_file) = (offset, file_offset(batch.first, offset));
             offset += record.as_ref().map_or(0, |(_, bytes)| *bytes);
@@ -317,7 +320,7 @@ impl Replay<'_> {
                     return Ok((before.with_batch(batch.number, earlier_records, hash), Some(tag)));
                 }
                 Some((Record::Prologue(_) | Record::MacTag { .. }, _)) => {
-                    return Err(segment.record_damage(batch, RecordError::Content).into());
+                    return Err(segment.record_error(batch, RecordError::Content));
                 }
                 Some((Record::LogChange(change), _)) => {
                     if let LogChange::Append(entry) = &change {
@@ -452,12 +455,14 @@ impl Segment<'_> {
         Damage::OutOfSequence { segment: self.number.0, sector, after }
     }
 
-    fn record_damage(&self, batch: &Batch, error: RecordError) -> Damage {
+    fn record_error(&self, batch: &Batch, error: RecordError) -> ReplayError {
         let (segment, batch) = (self.number.0, batch.number.0);
         match error {
-            RecordError::Kind(kind) => Damage::Kind { batch, kind },
-            RecordError::Entry(source) => Damage::EntryRecord { segment, batch, source },
-            RecordError::Checksum | RecordError::Content => Damage::Record { segment, batch },
+            RecordError::Kind(kind) => ReplayError::UnknownKind { batch, kind },
+            RecordError::Entry(source) => Damage::EntryRecord { segment, batch, source }.into(),
+            RecordError::Checksum | RecordError::Content => {
+                Damage::Record { segment, batch }.into()
+            }
         }
     }
 }

@@ -154,6 +154,9 @@ impl LogStore {
             ReplayError::Damage(damage) => OpenError::Damaged { path: path(), damage },
             ReplayError::Format(1) => OpenError::NeedsMigration { path: path() },
             ReplayError::Format(found) => OpenError::Format { path: path(), found, known: FORMAT },
+            ReplayError::UnknownKind { batch, kind } => {
+                OpenError::UnknownKind { path: path(), batch, kind }
+            }
         })?;
         let (files, allocator) = (journal.files(), journal.allocator());
         let memory = Arc::new(Mutex::new(memory));
