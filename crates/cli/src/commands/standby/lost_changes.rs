@@ -63,25 +63,38 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
         "last_term": disk.summary().last_term,
     });
     app.show(&json, |out| {
-        match changes.to_text() {
-            text if text.is_empty() => writeln!(out, "This disk has no lost change.")?,
-            text => writeln!(out, "Only this disk has these changes:\n{text}{}", clients.to_text())?,
+        let text = changes.to_text();
+        let has_changes = !text.is_empty();
+        match has_changes {
+            true => writeln!(out, "Only this disk has these changes:\n{text}{}", clients.to_text())?,
+            false => writeln!(out, "This disk has no lost change.")?,
         }
-        if disk.summary().terms.has_journal() {
+        if has_changes && disk.summary().terms.has_journal() {
             writeln!(out, "The list includes the keys and versions that were salvaged from the key journal; `conclave audit list --action RestoreKey` names those.")?;
         }
         writeln!(out, "Lost audit entries, with reads and uses of keys: {entries}")?;
-        if let Coverage::AfterIndex(index) | Coverage::Archived(index) = coverage {
-            writeln!(
-                out,
-                "The list begins after log entry {index}, so the domain may have its first changes."
-            )?;
-        }
-        if let Coverage::Archived(_) = coverage {
-            writeln!(out, "The list may be incomplete: older entries are archived, or this node had not fetched them.")?;
-        }
+        write!(out, "{}", describe_coverage(coverage, has_changes))?;
         writeln!(out, "The disk ends at {last_write}. Other old disks may have later changes.")
     })
+}
+
+/// The lines on the limits of the answer. Empty if it is exact.
+fn describe_coverage(coverage: Coverage, has_changes: bool) -> String {
+    let (Coverage::AfterIndex(index) | Coverage::Archived(index)) = coverage else {
+        return String::new();
+    };
+    let mut text = match has_changes {
+        true => format!(
+            "The list begins after log entry {index}, so the domain may have its first changes.\n"
+        ),
+        false => format!("The search began after log entry {index}.\n"),
+    };
+    if let Coverage::Archived(_) = coverage {
+        text += if has_changes { "The list" } else { "The search" };
+        text +=
+            " may be incomplete: older entries are archived, or this node had not fetched them.\n";
+    }
+    text
 }
 
 /// Asks an open node where the history of the domain has left the history of the old group.
@@ -96,4 +109,19 @@ async fn fetch_point(app: &App) -> Result<RecoveryPoint, CliError> {
             "the answering node knows of no promotion; give the endpoint of the promoted node, after `conclave recover finish`. {OFFLINE}"
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_without_changes_names_its_limits_and_no_list() {
+        assert_eq!(describe_coverage(Coverage::Exact, false), "");
+        for has_changes in [false, true] {
+            let text = describe_coverage(Coverage::Archived(7), has_changes);
+            assert!(text.contains("after log entry 7") && text.contains("incomplete"), "{text}");
+            assert_eq!(text.contains("list"), has_changes, "{text}");
+        }
+    }
 }
