@@ -87,9 +87,7 @@ pub(crate) async fn archive_audit(
     let hosted = procedure.hosted;
     procedure.set_resources(&[RESOURCE]);
     let _lock = procedure.lock_and_refresh().await?;
-    let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| {
-        unavailable("only the leader archives, when it knows the clocks of a majority; include the leader in the endpoints")
-    })?;
+    let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| cannot_archive(hosted))?;
     if request.export_checkpoint.is_empty() && !forget_targets.is_empty() {
         return forget_without_export(procedure, forget_targets).await;
     }
@@ -138,6 +136,18 @@ pub(crate) async fn archive_audit(
     procedure.commit_result(guards, writes, &parameters, &[RESOURCE]).await?;
     response.first = end;
     Ok(response)
+}
+
+/// The refusal of a node that lacks the time of a majority. A client also shows it as a warning on
+/// its way to the leader, so it must not claim that the endpoints are wrong.
+fn cannot_archive(hosted: &HostedDomain) -> RequestError {
+    let reason = match hosted.replica.status().leader == Some(hosted.raft_id().0) {
+        true => "does not know the clocks of a majority yet",
+        false => {
+            "is a follower; the call goes on to the other endpoints, and fails only if the leader is not among them"
+        }
+    };
+    unavailable(format!("only the leader archives, and {} {reason}", hosted.name))
 }
 
 /// Lets the leader trim the log again after a target is retired. No entry leaves by this call, and

@@ -56,6 +56,12 @@ fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
     assert_fails(audit(&cluster, "auditor", "archive --yes --in 1.jsonl"), 1, "AccessDenied");
     assert_fails(audit(&cluster, "operator", "archive --yes --in 3.jsonl"), 1, "earlier exports");
     assert_limited(&cluster, "1.jsonl", "the export ends");
+    let refusals = ["n1", "n2"].map(|id| {
+        let mut check = cluster.cli_at(id);
+        check.args(["--output", "json", "--timeout", "2", "audit", "archive", "--check", "--in"]);
+        json(check.arg(cluster.dir.path().join("1.jsonl"))).err().unwrap_or_default()
+    });
+    assert!(refusals.iter().any(|it| it.contains("is a follower")), "{refusals:?}");
     let all = "1.jsonl 2.jsonl 3.jsonl";
     assert_limited(&cluster, all, "the newest backup ends");
     create(cluster.cli(), &backups);
