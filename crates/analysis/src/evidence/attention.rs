@@ -153,7 +153,7 @@ pub struct Finding {
     pub count: u64,
     /// The newest cases, newest first.
     pub examples: VecDeque<String>,
-    /// The title of the chapter with all cases.
+    /// The title of the chapter with the cases. If they are in several, that of the first example.
     pub chapter: &'static str,
 }
 
@@ -204,9 +204,15 @@ impl Attention {
 
     /// Adds a case that is newer than the other cases of its concern.
     pub(super) fn add(&mut self, kind: Concern, example: String) {
-        let (message, chapter) = kind.describe();
+        self.add_in(kind.describe().1, kind, example);
+    }
+
+    /// Like [`Self::add`], for a case whose details are in `chapter`.
+    pub(super) fn add_in(&mut self, chapter: &'static str, kind: Concern, example: String) {
+        let (message, _) = kind.describe();
         let empty = Finding { kind, message, count: 0, examples: VecDeque::new(), chapter };
         let finding = self.findings.entry(kind).or_insert(empty);
+        finding.chapter = chapter;
         finding.count += 1;
         finding.examples.push_front(example);
         finding.examples.truncate(EXAMPLES_MAX);

@@ -6,7 +6,7 @@ use conclave_audit::residency::Verdict;
 use conclave_proto::DrillVerdict;
 
 use super::attention::{Concern, Finding};
-use super::html::{Chapter, describe_cuts};
+use super::html::{Chapter, describe_cuts, title};
 use super::log::LogEvidence;
 use super::sections::Evidence;
 use crate::health::restart_readiness;
@@ -17,8 +17,16 @@ impl Evidence<'_> {
     pub fn findings(&self, chapters: &[Chapter]) -> Vec<Finding> {
         let LogEvidence { usage, since_ms, backups, failed_backups, drills, .. } = self.log;
         let mut attention = self.log.attention.clone();
-        for gap in describe_cuts(chapters).into_iter().chain(self.gaps()) {
+        for chapter in chapters {
+            for cut in describe_cuts(std::slice::from_ref(chapter)) {
+                attention.add_in(chapter.title, Concern::Incomplete, cut);
+            }
+        }
+        for gap in self.log.coverage.notes(*since_ms) {
             attention.add(Concern::Incomplete, gap);
+        }
+        for gap in self.inventory.notes() {
+            attention.add_in(title::KEYS, Concern::Incomplete, gap);
         }
         match self.residency {
             Verdict::Ok => {}

@@ -265,7 +265,10 @@ fn a_flood_of_changes_hides_no_finding_and_makes_the_report_incomplete() {
     let mut entries = vec![enrolment("early", &[("Roles", "key-user")])];
     entries.extend(vec![event(2, "TagResource", &[&key_arn("k")], &[]); 2_000]);
     let expected = [(Concern::Incomplete, 1), (Concern::OnePersonEnrolment, 1)];
-    assert_eq!(Inputs::new(&model, &entries).concerns(), expected);
+    let inputs = Inputs::new(&model, &entries);
+    assert_eq!(inputs.concerns(), expected);
+    let findings = inputs.evidence().findings(&inputs.evidence().chapters());
+    assert_eq!(findings[0].chapter, "Policy changes");
 }
 
 fn render_page(entries: &[Entry]) -> String {
