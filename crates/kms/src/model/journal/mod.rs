@@ -1,9 +1,13 @@
 //! The *key journal*: copies of the changes since the last backup, in the backup repository. A
 //! restore replays them on top of its backup. This module has the part that concerns key material.
 //!
-//! A txn that gives a key new material also writes the key's *marker*. The leader copies marked
-//! keys into a journal *object*, reads the object back, and deletes the markers: the material is
-//! *saved*. Where no replay reaches a saved key, a restore merges it into the backup's key.
+//! The leader copies every change into a journal *object*, and reads the object back: the change is
+//! *saved*. Material that is unusable until then has a *marker*, a record that the txn writes with
+//! the key, and that the leader deletes after the save. Where no replay reaches a saved key, a
+//! restore merges it into the backup's key.
+//!
+//! Below the feature level of continuous backup, the leader copies only marked keys. So while the
+//! journal is on, all new material and every change of a stored key get a marker there.
 
 use conclave_proto::record;
 
