@@ -26,6 +26,7 @@ use crate::recovery::preview::Preview;
 use crate::recovery::replay::{Replay, find_replaced_entry};
 use crate::recovery::saved_keys::{JournalSummary, ReplaySummary, SavedEntries, SavedKeys};
 use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput, roster};
+use crate::recovery::time_limit::TimeLimit;
 use crate::recovery::unreplayed::Unreplayed;
 use crate::recovery::waiting_keys::{find_saved_markers, read_unconfirmed};
 
@@ -196,7 +197,8 @@ pub(super) async fn collect_saved_keys(
             gap,
         });
     }
-    let mut rejected = rest.reject_after(until_ms, &mut summary);
+    let limit = TimeLimit { until_ms, source_ms: kept.summary.time_ms };
+    let mut rejected = rest.reject_after(limit, &mut summary);
     rejected
         .extend(rejected_later.iter().map(|it| RejectedRange { first: it.first, last: it.last }));
 

@@ -26,6 +26,7 @@ mod saved_keys;
 mod source;
 mod survey;
 mod target;
+mod time_limit;
 mod unreplayed;
 mod verdict;
 mod waiting_keys;

@@ -15,6 +15,7 @@ use crate::recovery::error::RecoverError;
 use crate::recovery::preview::unreadable;
 use crate::recovery::saved_keys::{JournalSummary, KeySummary};
 use crate::recovery::source::{OpenedSource, decrypt_roots};
+use crate::recovery::time_limit::TimeLimit;
 
 /// The result of a replay.
 pub(super) struct Replay {
@@ -77,10 +78,9 @@ impl Replay {
             }
         };
         let latest_keyring = opened.keyring()?;
-        // A forged change may claim any time, so a limit before the source's end admits none.
+        let limit = TimeLimit { until_ms, source_ms: source.summary.time_ms };
         let is_late = |change: &&Arc<SavedChange>| {
-            change.time.0.max(source.summary.time_ms + 1) > until_ms
-                || rejected.covers(change.log_index())
+            limit.rejects(change.time.0) || rejected.covers(change.log_index())
         };
         let first_late = chain.changes.iter().find(is_late).map(|change| change.log_index());
         if let Some(log_index) = first_late {

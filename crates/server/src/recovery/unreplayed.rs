@@ -17,6 +17,7 @@ use crate::recovery::locations::{FoundBackup, Repositories};
 use crate::recovery::preview::Preview;
 use crate::recovery::salvage::Salvage;
 use crate::recovery::saved_keys::JournalSummary;
+use crate::recovery::time_limit::TimeLimit;
 
 /// Only its log index tells the history of a damaged object. This many entries take days under full
 /// load, and another history rarely begins so close.
@@ -100,10 +101,10 @@ impl<'a> Unreplayed<'a> {
         lost.or(later.map(|object| format!("the changes before {} are missing", object.name)))
     }
 
-    /// Drops everything from after `until_ms`, and returns its log indexes in each history.
+    /// Drops everything that `limit` rejects, and returns its log indexes in each history.
     pub(super) fn reject_after(
         &mut self,
-        until_ms: u64,
+        limit: TimeLimit,
         summary: &mut JournalSummary,
     ) -> Vec<RejectedRange> {
         let mut rejected = BTreeMap::new();
@@ -115,19 +116,19 @@ impl<'a> Unreplayed<'a> {
             let last = object.name.log_index;
             let first_late = match &object.span {
                 Some(span) => {
-                    span.changes.iter().find(|it| it.time.0 > until_ms).map(|it| it.log_index())
+                    span.changes.iter().find(|it| limit.rejects(it.time.0)).map(|it| it.log_index())
                 }
-                None => (object.time_ms > until_ms).then_some(last),
+                None => limit.rejects(object.time_ms).then_some(last),
             };
             if let Some(first) = first_late {
                 reject(object.recovery_ms, first, last);
                 summary.ignored_objects += 1;
             }
         }
-        self.journal.objects.retain(|it| it.span.is_some() || it.time_ms <= until_ms);
-        self.retain_changes(|change| change.time.0 <= until_ms);
+        self.journal.objects.retain(|it| it.span.is_some() || !limit.rejects(it.time_ms));
+        self.retain_changes(|change| !limit.rejects(change.time.0));
         for position in self.newer.extract_if(.., |it| {
-            self.backups[*it].signed.unauthenticated().checkpoint.time_ms > until_ms
+            limit.rejects(self.backups[*it].signed.unauthenticated().checkpoint.time_ms)
         }) {
             let FoundBackup { signed, recovery_ms, .. } = &self.backups[position];
             let log_index = signed.unauthenticated().log_index;

@@ -1,6 +1,8 @@
 //! `--until` rejects the later changes for good, and `import-keys` still gets their keys.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use conclave_input::time::{DAY_SECS, now_ms};
@@ -88,6 +90,39 @@ fn a_rejected_destruction_stays_undone_after_a_second_restore_and_an_import() {
 
     // The domain knows that it has these objects now, so they need no old shares any more.
     assert_eq!(json(&mut site.with_shares(&import)).unwrap()["restored_keys"], 0);
+}
+
+/// An object of another history stands for a forged one, because it is older than the backup too.
+#[test]
+#[ignore = "long: a further fault"]
+fn a_restore_without_a_replay_salvages_no_key_of_any_date() {
+    let mut site = Site::with_folder(1, &[]);
+    site.turn_on("follow");
+    let folder = Path::new(&site.location).join("keys");
+    let list_objects = || -> BTreeSet<_> {
+        fs::read_dir(&folder).into_iter().flatten().map(|it| it.unwrap().path()).collect()
+    };
+    let earlier = list_objects();
+    let key = site.create_keys(1);
+    site.wait_until_saved();
+    let until = site.mark_time();
+    site.destroy();
+    let later = list_objects();
+    let hidden: Vec<_> = later.difference(&earlier).map(|it| (it, fs::read(it).unwrap())).collect();
+    hidden.iter().for_each(|(path, _)| fs::remove_file(path).unwrap());
+    site.restore(&[]);
+    site.wait_until_saved();
+    let listed = site.call(&format!("backup list {}", site.location));
+    let backup = listed["backups"].as_array().unwrap().last().unwrap()["id"].as_str().unwrap();
+    site.destroy();
+    hidden.iter().for_each(|(path, content)| fs::write(path, content).unwrap());
+
+    let key_id = key[0].key.rsplit('/').next().unwrap();
+    for (flag, is_salvaged) in [(String::new(), true), (format!(" --until {until}"), false)] {
+        let line = format!("backup restore {} --dry-run --backup {backup}{flag}", site.location);
+        let journal = json(&mut site.with_shares(&line)).unwrap()["journal"].take();
+        assert_eq!(journal["keys"].to_string().contains(key_id), is_salvaged, "{journal}");
+    }
 }
 
 /// Follows "Go back to an earlier moment" in docs/guides/restore.md.
