@@ -220,7 +220,7 @@ def _is_sealed(context: Context, name: str) -> bool:
 
 
 def _fail_back(context: Context) -> None:
-    """The standby's old data would otherwise take a third of its disk."""
+    """As the guide says, the old data of the standby is wiped in the end."""
     _add_nodes(context, HOME_NODES)
     _return_to_normal(context)
     for old_data in (context.eu.nodes[STANDBY].folder / "data").glob("before-promotion-*"):

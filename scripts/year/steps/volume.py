@@ -1,5 +1,6 @@
 """Writes more audit entries than the disks hold."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from lib.harness import web
@@ -14,6 +15,8 @@ SEGMENT_MIB = 16
 # All busy months together would fill a disk.
 SEGMENTS_PER_MONTH = -(-DISK_MIB // (SEGMENT_MIB * YEAR[Step.BUSY_MONTH]))
 PADDING_BYTES = 8_000
+# Concurrent calls share their waits for the disks and the processors.
+CALLERS = 8
 RESERVE_RELEASED = "released its reserve"
 
 
@@ -52,21 +55,24 @@ def fill_segment(context: Context) -> None:
     def newest_segment() -> str:
         return max(path.name for path in node.folder.glob("data/domains/*/audit/*.seg"))
 
-    with closing(web.Connections()) as connections:
+    def call(connections: web.Connections, operation: str, **request: Json) -> Json:
+        response = web.call_aws(client, operation, request, connections=connections)
+        if "__type" in response:
+            raise HarnessError(f"{operation} failed: {response}")
+        return response
 
-        def call(operation: str, **request: Json) -> Json:
-            response = web.call_aws(client, operation, request, connections=connections)
-            if "__type" in response:
-                raise HarnessError(f"{operation} failed: {response}")
-            return response
+    def fill(segment: str) -> None:
+        with closing(web.Connections()) as connections:
+            encrypted = call(connections, "Encrypt", KeyId=key, Plaintext=encode(b"hello"), EncryptionContext=source)
+            while newest_segment() == segment:
+                call(
+                    connections,
+                    "ReEncrypt",
+                    CiphertextBlob=encrypted["CiphertextBlob"],
+                    SourceEncryptionContext=source,
+                    DestinationKeyId=key,
+                    DestinationEncryptionContext=destination,
+                )
 
-        blob = call("Encrypt", KeyId=key, Plaintext=encode(b"hello"), EncryptionContext=source)["CiphertextBlob"]
-        segment = newest_segment()
-        while newest_segment() == segment:
-            call(
-                "ReEncrypt",
-                CiphertextBlob=blob,
-                SourceEncryptionContext=source,
-                DestinationKeyId=key,
-                DestinationEncryptionContext=destination,
-            )
+    with ThreadPoolExecutor(CALLERS) as pool:
+        list(pool.map(fill, [newest_segment()] * CALLERS))
