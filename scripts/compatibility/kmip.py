@@ -41,6 +41,7 @@ class Operation(IntEnum):
     DISCOVER_VERSIONS = 0x1E
     ENCRYPT = 0x1F
     DECRYPT = 0x20
+    IMPORT = 0x2A
 
 
 class Tag(IntEnum):
@@ -148,18 +149,26 @@ def encode_register_secret(name: str, value: bytes) -> bytes:
 
 
 def encode_register_opaque(name: str, value: bytes) -> bytes:
-    opaque = ttlv.encode_structure(
-        Tag.OPAQUE_OBJECT,
-        ttlv.encode_enumeration(Tag.OPAQUE_DATA_TYPE, VENDOR_DATA_TYPE),
-        ttlv.encode_item(Tag.OPAQUE_DATA_VALUE, ttlv.BYTES, value),
-    )
-    return _encode_register(OPAQUE_OBJECT, name, opaque)
+    return _encode_register(OPAQUE_OBJECT, name, _encode_opaque(value))
+
+
+def encode_import(external_id: str, value: bytes) -> bytes:
+    kind = ttlv.encode_attribute("Object Type", ttlv.encode_enumeration(ttlv.ATTRIBUTE_VALUE, OPAQUE_OBJECT))
+    return ttlv.encode_request(Operation.IMPORT, encode_id(external_id), kind, _encode_opaque(value), minor=4)
 
 
 def encode_compromise(stored_key_id: str) -> bytes:
     code = ttlv.encode_enumeration(Tag.REVOCATION_REASON_CODE, KEY_COMPROMISE)
     reason = ttlv.encode_structure(Tag.REVOCATION_REASON, code)
     return ttlv.encode_request(Operation.REVOKE, encode_id(stored_key_id), reason)
+
+
+def _encode_opaque(value: bytes) -> bytes:
+    return ttlv.encode_structure(
+        Tag.OPAQUE_OBJECT,
+        ttlv.encode_enumeration(Tag.OPAQUE_DATA_TYPE, VENDOR_DATA_TYPE),
+        ttlv.encode_item(Tag.OPAQUE_DATA_VALUE, ttlv.BYTES, value),
+    )
 
 
 def _encode_register(object_type: int, name: str, content: bytes) -> bytes:

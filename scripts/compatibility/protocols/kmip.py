@@ -13,6 +13,7 @@ MINOR_VERSIONS = range(5)
 QUERY_FUNCTIONS = (1, 2)
 GCM = 9
 MESSAGE = bytes(range(20))
+EXTERNAL_ID = "old-17"
 
 
 class Port:
@@ -46,6 +47,10 @@ def observe(calls: Calls, client: Client) -> None:
         for kind, encode in [("secret", kmip.encode_register_secret), ("opaque", kmip.encode_register_opaque)]:
             registered = _read_id(port.send(f"REGISTER ({kind})", encode(kind, MESSAGE)))
             port.send(f"GET ({kind})", ttlv.encode_get(registered))
+        imported = _read_id(port.send("IMPORT", kmip.encode_import(EXTERNAL_ID, MESSAGE)))
+        calls.note("IMPORT", "keeps the identifier", imported == EXTERNAL_ID)
+        port.send("IMPORT (taken identifier)", kmip.encode_import(EXTERNAL_ID, MESSAGE[1:]))
+        port.send("GET (imported)", ttlv.encode_get(EXTERNAL_ID))
 
         key = _read_id(port.send("CREATE", kmip.encode_create("invoices")))
         port.send("CREATE (taken name)", kmip.encode_create("invoices"))

@@ -19,12 +19,14 @@ VERSION = 1
 # Requests.
 DESCRIBE = 1
 PERFORM = 2
+DESCRIBE_SLOTS = 3
 # Responses.
 OUTPUT = 2
 # Values of attributes.
 BYTES = 1
 NUMBERS = 2
 ID_BYTES = 32
+SERIAL_BYTES = 8
 CKA_CLASS = 0
 CKA_PUBLIC_KEY_INFO = 0x129
 # Each mechanism has a hash, a mask generation function and the length of a salt.
@@ -32,12 +34,19 @@ PSS_SHA256 = (0x0D, 0x250, 2, 32)
 OAEP_SHA256 = (0x09, 0x250, 2, 0)
 ECDSA = (0x1041, 0, 0, 0)
 EDDSA = (0x1057, 0, 0, 0)
+ECDH = (0x1050, 0, 0, 0)
 # The flags of `key create`, by the label of the token.
 KEYS = {
     "rsa": "--spec RSA_2048 --usage SIGN_VERIFY",
     "oaep": "--spec RSA_2048 --usage ENCRYPT_DECRYPT",
     "ecdsa": "--spec ECC_NIST_P256 --usage SIGN_VERIFY",
     "eddsa": "--spec ECC_NIST_EDWARDS25519 --usage SIGN_VERIFY",
+}
+# Two further keys share a token. Only the description of the slots has a key that derives.
+SHARED_TOKEN = "shared"
+SHARED_KEYS = {
+    "ecdh": "--spec ECC_NIST_P256 --usage KEY_AGREEMENT",
+    "ecdh-384": "--spec ECC_NIST_P384 --usage KEY_AGREEMENT",
 }
 MESSAGE = b"hello"
 
@@ -62,18 +71,17 @@ class Reader(BytesIO):
 
 def create_keys(client: Client) -> str:
     """Returns the agent's flags for the keys."""
-    for label, flags in KEYS.items():
+    for label, flags in (KEYS | SHARED_KEYS).items():
         client.call(f"key create --alias {label} {flags}")
-    return " ".join(f"--pkcs11-key {label}" for label in KEYS)
+    keys = [*KEYS, *(f"{label}@{SHARED_TOKEN}" for label in SHARED_KEYS)]
+    return " ".join(f"--pkcs11-key {key}" for key in keys)
 
 
 def observe(calls: Calls, client: Client, path: Path) -> None:
     """A wrong signature raises an error."""
     described = _exchange(path, _encode(DESCRIBE))
     calls.record("Describe", described.number(), None)
-    tokens = {
-        token.label.decode(): token for token in (_read_token(calls, described) for _ in range(described.number()))
-    }
+    tokens = _read_tokens(calls, "Describe", described)
     calls.note("Describe", "further bytes", len(described.read()))
 
     def perform(name: str, token: Token, mechanism: tuple[int, ...], data: bytes) -> bytes:
@@ -102,6 +110,14 @@ def observe(calls: Calls, client: Client, path: Path) -> None:
         case other:
             raise GateError(f"the tokens have the public keys {other}")
 
+    deriving = _describe_slots(calls, path)["ecdh"]
+    if not isinstance(deriving.public_key, ec.EllipticCurvePublicKey):
+        raise GateError(f"the token for ECDH has the public key {deriving.public_key}")
+    peer = ec.generate_private_key(ec.SECP256R1())
+    point = peer.public_key().public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
+    secret = perform("ECDH", deriving, ECDH, point)
+    calls.note("Perform (ECDH)", "returns the shared secret", secret == peer.exchange(ec.ECDH(), deriving.public_key))
+
     perform("damaged ciphertext", tokens["oaep"], OAEP_SHA256, bytes(len(ciphertext)))
     perform("other mechanism", tokens["ecdsa"], EDDSA, digest)
     perform("unknown token", replace(tokens["ecdsa"], key_id=bytes(ID_BYTES)), ECDSA, digest)
@@ -109,10 +125,30 @@ def observe(calls: Calls, client: Client, path: Path) -> None:
     perform("disabled key", tokens["ecdsa"], ECDSA, digest)
 
 
-def _read_token(calls: Calls, reader: Reader) -> Token:
+def _describe_slots(calls: Calls, path: Path) -> dict[str, Token]:
+    """Records the order of the slots and their keys. Returns the keys by their labels."""
+    described = _exchange(path, _encode(DESCRIBE_SLOTS))
+    calls.record("DescribeSlots", described.number(), None)
+    tokens: dict[str, Token] = {}
+    for slot in range(described.number()):
+        label = described.string().decode()
+        described.read(SERIAL_BYTES)
+        keys = _read_tokens(calls, "DescribeSlots", described)
+        calls.note("DescribeSlots", f"slot {slot}", f"{label} with {', '.join(keys)}")
+        tokens |= keys
+    calls.note("DescribeSlots", "further bytes", len(described.read()))
+    return tokens
+
+
+def _read_tokens(calls: Calls, call: str, reader: Reader) -> dict[str, Token]:
+    tokens = [_read_token(calls, call, reader) for _ in range(reader.number())]
+    return {token.label.decode(): token for token in tokens}
+
+
+def _read_token(calls: Calls, call: str, reader: Reader) -> Token:
     """Records the token's mechanisms, and the attributes of its objects."""
     label, key_id = reader.string(), reader.read(ID_BYTES)
-    name = f"Describe ({label.decode()})"
+    name = f"{call} ({label.decode()})"
     key_bits, output_bytes, flags = reader.numbers(3)
     calls.note(name, "key bits", key_bits)
     calls.note(name, "output bytes", output_bytes)

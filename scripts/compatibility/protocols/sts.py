@@ -12,6 +12,8 @@ from lib.harness.web import AccessKey, Response, Server
 SHARES = share_flags("dev/operator-shares", digits=2)
 FORM = {"content-type": "application/x-www-form-urlencoded"}
 ASSUME = "AssumeRoleWithWebIdentity"
+# The prefix of the claims with which an issuer restricts a token.
+CLAIMS = "https://aws.amazon.com"
 
 
 def observe(calls: Calls, client: Client, server: Server) -> None:
@@ -38,6 +40,8 @@ def observe(calls: Calls, client: Client, server: Server) -> None:
         ("invalid token", issuer.token(aud="other")),
         ("expired token", issuer.token(exp=1)),
         ("untrusted subject", issuer.token(sub="other")),
+        ("unlisted role", issuer.token(**{f"{CLAIMS}/roles": ["arn:aws:iam::000000000000:role/other"]})),
+        ("other session name", issuer.token(**{f"{CLAIMS}/role_session_name": "other"})),
     ]:
         error = _record(calls, f"{ASSUME} ({variant})", assume(WebIdentityToken=token))
         calls.note(f"{ASSUME} ({variant})", "error name", error["Error"]["Code"])

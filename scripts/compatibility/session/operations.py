@@ -92,9 +92,10 @@ def health(session: Recorder) -> None:
 
 def load_and_agent(session: Recorder) -> None:
     session.step("bench", "--key main --clients 1 --seconds 1")
+    flags = "--listen 127.0.0.1:0 --credentials-file agent"
+    session.step("agent", f"--check {flags}", "check")
     with ExitStack() as stack:
-        line = "agent --listen 127.0.0.1:0 --credentials-file agent"
-        session.record("agent", start_serving(stack, session.client, "agent", line))
+        session.record("agent", start_serving(stack, session.client, "agent", f"agent {flags}"))
 
 
 SCENES = [certificates, audit_log, audit_events, backups, drills, health, load_and_agent]

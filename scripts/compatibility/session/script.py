@@ -11,7 +11,19 @@ from pathlib import Path
 from types import ModuleType
 
 from compatibility.report import Report
-from compatibility.session import access, failures, keys, links, members, operations, regions, routes, services, setup
+from compatibility.session import (
+    access,
+    failures,
+    keys,
+    links,
+    members,
+    operations,
+    people,
+    regions,
+    routes,
+    services,
+    setup,
+)
 from compatibility.session.recorder import Observations, Recorder
 from lib.harness.client import Client
 from lib.harness.cluster import ELECTION_TIMEOUTS
@@ -43,7 +55,7 @@ def run_session(binary: Path, folder: Path, aws_operations: Sequence[str], repor
     with ThreadPoolExecutor() as pool:
         pool.submit(_run_clusters, session, folder, [members])
         pool.submit(_run_clusters, session, folder, [links, regions])
-        pool.submit(_run_clusters, session, folder, [services])
+        pool.submit(_run_clusters, session, folder, [services, people])
         with report.guard("session"), ExitStack() as stack:
             sections = f"{SECTIONS}[raft]\n{ELECTION_TIMEOUTS}"
             client, description = start_dev(stack, binary, folder / "main", "--nodes 3 --sigv4", sections)

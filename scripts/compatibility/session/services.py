@@ -22,7 +22,9 @@ def run(session: Recorder, folder: Path) -> None:
         client.write("message", "hello")
         client.call("key create --alias main --description text --tag team=a")
         session.run_scenes([workload_identity, issuing_ca, managed_keys, residency, answers, console])
-        session.run_scenes([second_person, accounts.life_cycle, stored_keys.life_cycle, removals])
+        session.run_scenes(
+            [second_person, accounts.life_cycle, stored_keys.life_cycle, stored_keys.import_from_server, removals]
+        )
 
 
 def workload_identity(session: Recorder) -> None:
