@@ -158,16 +158,19 @@ fn one_command_unseals_all_nodes_and_doctor_compares_before_and_after() {
 
     // The file describes a longer history, another history, and another cluster.
     let saved: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    for (field, value, problem) in [
-        ("audit_size", json!(1_000_000), "history-lost"),
-        ("audit_head", json!("00".repeat(32)), "history-lost"),
-        ("audit_verifier_key", json!("other"), "other-cluster"),
+    let other_head = ("audit_head", json!("00".repeat(32)));
+    for (fields, problem) in [
+        (vec![("audit_size", json!(1_000_000))], "history-lost"),
+        (vec![other_head.clone()], "history-lost"),
+        (vec![other_head, ("audit_verifier_key", json!("other"))], "other-cluster"),
     ] {
         let mut changed = saved.clone();
-        changed[field] = value;
+        for (field, value) in &fields {
+            changed[*field] = value.clone();
+        }
         fs::write(&path, changed.to_string()).unwrap();
         let (code, report) = doctor(cluster.cli(), &["--after", before]);
-        assert!(code == 1 && problems(&report).contains(problem), "{field}: {report}");
+        assert!(code == 1 && problems(&report).contains(problem), "{fields:?}: {report}");
     }
     check_activity(&mut cluster);
 }
