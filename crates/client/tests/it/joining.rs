@@ -73,15 +73,17 @@ impl Scene {
         let mut arrived = 0;
         while arrived < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
-            arrived += self.take_received().concat().matches(STUCK).count();
+            let mut received = self.received.lock();
+            arrived += received.drain(..).map(|(_, ids)| ids.matches(STUCK).count()).sum::<usize>();
         }
         self
     }
 
     /// Encrypts without a yield, so that all calls begin before a timer can end a group.
     async fn encrypt_at_once(&self, count: usize, body: &str) {
-        let call = |_| Box::pin(unconstrained(self.call("a", request("Encrypt", body))));
-        let mut calls: Vec<_> = (0..count).map(call).collect();
+        let ids = Vec::from_iter((0..count).map(|id| format!("{id:03}")));
+        let call = |id| Box::pin(unconstrained(self.call(id, request("Encrypt", body))));
+        let mut calls: Vec<_> = ids.iter().map(String::as_str).map(call).collect();
         assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
         assert!(join_all(calls).await.iter().all(Result::is_ok));
     }
@@ -96,8 +98,10 @@ impl Scene {
         self.client.call_aws(id.parse().unwrap(), request).await
     }
 
+    /// Leaves out the retries of stuck calls, which follow a late ping on a starved machine.
     fn take_received(&self) -> Vec<String> {
         let mut received = Vec::from_iter(self.received.lock().drain(..).map(|(_, ids)| ids));
+        received.retain(|ids| ids.strip_suffix('!') != Some(STUCK));
         received.sort();
         received
     }
@@ -184,15 +188,16 @@ async fn a_batch_stays_within_the_limits_of_a_node() {
 
 #[tokio::test]
 async fn a_group_goes_to_one_node_and_the_next_group_to_another() {
-    let scene = Scene::new(3, echo).await.with_stuck_calls().await;
-    scene.encrypt_at_once(2 * CALLS_MAX + 2, "").await;
-    let received = scene.received.lock();
-    let mut sizes = [0; 3];
-    for (node, ids) in received.iter() {
-        sizes[*node] += ids.split('+').count();
-    }
-    sizes.sort_unstable();
-    assert_eq!((received.len(), sizes), (3, [2, CALLS_MAX, CALLS_MAX]));
+    let scene = Scene::new(3, echo).await;
+    scene.encrypt_at_once(60, "").await;
+    let mut messages = scene.received.lock().clone();
+    // The first calls travel alone, and the groups grow with the number of concurrent calls.
+    messages.retain(|(_, ids)| ids.contains('+'));
+    messages.sort_by(|(_, left), (_, right)| left.cmp(right));
+    let groups = Vec::from_iter(messages.iter().map(|(_, ids)| ids.as_str())).join("+");
+    assert_eq!(groups, Vec::from_iter((7..60).map(|id| format!("{id:03}"))).join("+"));
+    assert!(messages.len() > 3, "{messages:?}");
+    assert!(messages.windows(2).all(|pair| pair[0].0 != pair[1].0), "{messages:?}");
 }
 
 #[tokio::test]

@@ -112,6 +112,9 @@ fn learners_of_a_stolen_member_do_not_stop_the_domain() {
         runtime.spawn(async move { raft.add_learner(request).await });
     }
     run(cluster.cli().args(["--timeout", "60", "key", "create"]));
+    // A follower may switch to the new root key before the busy leader's answer arrives, and then
+    // reports an unknown outcome.
+    cluster.set_endpoints(&[&cluster.leader()]);
     remove(&mut cluster, "n4");
     run(cluster.cli().args(["key", "create"]));
 }
