@@ -97,8 +97,9 @@ pub fn flip_somewhere(files: impl Fn() -> Vec<PathBuf>, rng: &mut SeededRng) {
 }
 
 fn flip_last(files: &[PathBuf], rng: &mut SeededRng) -> Option<()> {
-    let file = files.last()?;
-    let text = fs::read(file).ok()?;
+    // A file that the node has just created may have only zeros.
+    let mut contents = files.iter().rev().filter_map(|file| Some((file, fs::read(file).ok()?)));
+    let (file, text) = contents.find(|(_, text)| text.iter().any(|byte| *byte != 0))?;
     let written: Vec<usize> = (0..text.len()).filter(|at| text[*at] != 0).collect();
     let offset = written[usize::try_from(rng.below(written.len() as u64)).unwrap()];
     flip(file, offset, u8::try_from(rng.below(8)).unwrap())?;
