@@ -179,7 +179,7 @@ async fn changes_and_large_or_slow_calls_travel_alone() {
 #[tokio::test]
 async fn a_batch_stays_within_the_limits_of_a_node() {
     let scene = Scene::busy(echo).await;
-    for (len, bytes, expected) in [(130, 1, [2, 128]), (10, 16_000, [2, 8])] {
+    for (len, bytes, expected) in [(130, 1, [128, 2]), (10, 16_000, [8, 2])] {
         scene.encrypt_at_once(len, &" ".repeat(bytes)).await;
         let sizes: Vec<_> = scene.take_received().iter().map(|it| it.split('+').count()).collect();
         assert_eq!(sizes, expected);
