@@ -24,6 +24,8 @@ from lib.harness import processes
 from lib.harness.waiting import HarnessError
 
 NAME_LENGTH = 8
+# These parts come before the fixture, which takes minutes to write.
+QUICK_PARTS = {"protos", "commands", "settings", "chart"}
 
 
 def add_release(revision: str, examples: Sequence[Path], folder: Path, report: Report) -> str:
@@ -42,13 +44,15 @@ def add_release(revision: str, examples: Sequence[Path], folder: Path, report: R
     freeze_examples(candidate, examples, release, folder, report)
     if not report.breaks:
         freeze_surface(candidate, commit, release, folder, report)
+    (folder / "check").mkdir()
+    check = Check(candidate, [release], folder / "check", report)
+    if not report.breaks:
+        check.run(QUICK_PARTS)
     if report.breaks:
         return release.name
     release.write_note(commit)
     write_fixture(candidate.binary, commit, folder / "fixture", release.fixture)
-
-    (folder / "check").mkdir()
-    Check(candidate, [release], folder / "check", report).run(PARTS)
+    check.run(PARTS.keys() - QUICK_PARTS)
     if not report.breaks:
         shutil.copytree(release.folder, RELEASES / release.name)
     return release.name

@@ -32,6 +32,7 @@ FILES: Settings = {
     "join_token": "absent.token",
     "seal.pkcs11.module": "/bin/sh",
     "seal.pkcs11.pin_file": "pin",
+    "audit.archive_to": "archive",
     "audit.syslog[].ca": "ca.pem",
     "audit.syslog[].cert": "n1.pem",
     "audit.syslog[].key": "n1.key",
@@ -84,6 +85,8 @@ COMPANIONS: dict[str, list[Settings]] = {
     "probe.": [{"probe.listen": "127.0.0.1:7402"}],
     "xks.": [{"xks.listen": "127.0.0.1:7444"}, {"xks.cert": "n1.pem"}, {"xks.key": "n1.key"}],
     "backup.": [{"backup.to": "backups"}],
+    "audit.archive_to": [{"backup.to": "backups"}],
+    "audit.local_gib": [{"audit.archive_to": "archive"}, {"backup.to": "backups"}],
     "audit.files[].": [{"audit.files[].name": "files"}, {"audit.files[].dir": "events"}],
     "audit.syslog[].": [
         {"audit.syslog[].name": "siem"},
