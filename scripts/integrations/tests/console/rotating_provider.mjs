@@ -32,7 +32,8 @@ const keys = [];
 let handle;
 
 function rotate() {
-  const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
+  // Node.js 20 can deadlock if it collects garbage while `export` encodes a generated key.
+  const key = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { format: "jwk" } }).privateKey;
   keys.unshift({ ...key, kid: `key-${keys.length}` });
   const jwks = { keys: structuredClone(keys.slice(0, 2)) };
   handle = new Provider(issuer, { clients, features, jwks, pkce: { required: () => true } }).callback();
