@@ -18,10 +18,10 @@ pub const ROW: Row = Row {
     },
     hangs: Cell::reports(&[on_each_node("neighbour-hanging", "cache")]),
     fails: Cell::stops_service(
-        &[on_any_node("no-quorum", "no node answers")],
-        "The directory holds the node's own database of records, so the node exits and logs the \
-         cause. Nothing is lost, because each start rebuilds the database. Keep `cache_dir` on a \
-         local disk, where it cannot fail for all nodes at once.",
+        &[on_any_node("no-quorum", "")],
+        "The directory holds the node's own database of records, so the node exits at its next \
+         write and logs the cause. Nothing is lost, because each start rebuilds the database. Keep \
+         `cache_dir` on a local disk, where it cannot fail for all nodes at once.",
     ),
     full: Cell::reports(&[on_each_node("cache-disk-nearly-full", "cache_dir")]),
     empty: Cell::differs(
@@ -67,8 +67,11 @@ impl Fixture for CacheDirectory {
     }
 
     fn assert_effect(&mut self, failure: Failure) {
-        for id in ALL {
-            assert_eq!(self.cluster.has_exited(id), failure == Failure::Fails, "{id}");
+        let running: Vec<_> = ALL.into_iter().filter(|id| !self.cluster.has_exited(id)).collect();
+        match failure {
+            // The last node writes nothing if the others exit before it has learnt of a commit.
+            Failure::Fails => assert!(running.len() <= 1, "{running:?}"),
+            _ => assert_eq!(running, ALL),
         }
     }
 
