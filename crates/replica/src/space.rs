@@ -1,4 +1,5 @@
-//! The task that releases and recreates the reserve of disk space, and makes it last.
+//! The task that releases and recreates the reserve of disk space, and shortens the Raft log when space
+//! is short.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ const SEGMENT_ENTRIES_MIN: u64 = FREE_BYTES_MIN / 4096;
 pub(crate) async fn keep_reserve(core: Arc<Core>) {
     while tokio::time::timeout(POLL_INTERVAL, core.until_stopped()).await.is_err() {
         adjust_reserve(&core).await;
-        if core.reserve.is_released() {
+        if core.reserve.status().is_space_short() {
             compact_log(&core).await;
         }
     }
@@ -39,11 +40,12 @@ fn adjust_blocking(core: &Arc<Core>) {
     core.reserve.adjust(core.snapshots.bytes(), has_write_failed);
 }
 
-/// Purges the Raft log up to the snapshot. Otherwise the entries that it keeps for lagging followers
-/// could hold the space that an archiving has just freed, and no new entries would push them out.
+/// Purges the Raft log up to the snapshot. The entries that it keeps for lagging followers are limited
+/// in number, but not in size, so they could fill the disk. They could also hold the space that an
+/// archiving has just freed, because a full disk takes no new entries that would push them out.
 ///
-/// With half the reserve left, also writes snapshots early, because the log would outgrow the
-/// reserve before the next regular one.
+/// When the free space is below half the reserve, also writes snapshots early, because the log would
+/// outgrow that space before the next regular one.
 async fn compact_log(core: &Core) {
     let metrics = core.metrics();
     let snapshot = metrics.snapshot.map_or(0, |id| id.index);

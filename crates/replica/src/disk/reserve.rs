@@ -66,6 +66,11 @@ impl ReserveStatus {
         2 * self.wanted_bytes
     }
 
+    /// Whether the node should give up the files that it only keeps for the convenience of others.
+    pub(crate) fn is_space_short(&self) -> bool {
+        self.state == ReserveState::Released || self.free_bytes < self.needed_free_bytes()
+    }
+
     fn next_step(&self, has_write_failed: bool) -> Option<Step> {
         if self.state != ReserveState::Held {
             let has_space = !has_write_failed && self.free_bytes >= self.needed_free_bytes();

@@ -50,10 +50,7 @@ pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
             core.counters.elections_won.increment();
             due = Instant::now();
         }
-        let reserve = core.reserve.status();
-        let is_short =
-            core.reserve.is_released() || reserve.free_bytes < reserve.needed_free_bytes();
-        core.applied.audit_readers.set_space_short(is_short);
+        core.applied.audit_readers.set_space_short(core.reserve.status().is_space_short());
         if (core.applied.unsnapshotted_bytes() > LOG_BYTES_MAX
             || core.applied.has_archived_segments()
             || has_foreign_snapshot(&core)

@@ -90,6 +90,31 @@ fn archiving_on_a_full_disk_also_frees_the_raft_log() {
     encrypt_often(&cluster, &used, &["n1"], 1, 1);
 }
 
+/// The log keeps a number of entries behind the snapshot, however large they are.
+#[test]
+#[ignore = "long: a further fault"]
+fn old_entries_of_the_raft_log_go_before_the_reserve_does() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start_with(1, &["--snapshot-entries", "1500"]);
+    let _disks = cluster.move_to_disks(&["n1"]);
+    let used = new_key(&cluster);
+    add_large_entries(&cluster, &used, &["n1"], SEGMENT_ENTRIES + 100);
+    let snapshots = || Metrics::of(&cluster, "n1").value("conclave_replica_snapshots_built_total");
+    let before = snapshots();
+    wait_for("a snapshot", 5 * LONG, || {
+        encrypt_often(&cluster, &used, &["n1"], 100, 1);
+        (snapshots() > before).then_some(())
+    });
+    let first_segment = cluster.domain_dir("n1").join("raft/00000001.seg");
+    assert!(first_segment.exists(), "the log keeps nothing for lagging followers");
+
+    leave_mib(&cluster, "n1", 100);
+    wait_for("the purge", LONG, || (!first_segment.exists()).then_some(()));
+    assert!(!cluster.log_of("n1").contains("released its reserve"));
+}
+
 #[test]
 fn a_full_disk_stops_uses_and_rations_denials_but_a_key_can_be_disabled() {
     if !faults::ready() {
