@@ -67,6 +67,10 @@ fn the_entries_after_a_missing_audit_file_are_kept() {
 #[ignore = "long: sustained load"]
 fn a_disk_with_a_damaged_audit_file_recovers_its_keys() {
     let mut site = Site::with_folder(1, &[]);
+    // A fast node could otherwise make it after this test's backup, and so write a newer snapshot.
+    wait_for("the first scheduled backup", LONG, || {
+        site.cluster.log_of("n1").find("backup written and verified")
+    });
     let mut kept = site.create_keys(1);
     add_large_entries(&site.cluster, &kept[0].key, &["n1"], SEGMENT_ENTRIES);
     // A backup makes the node write a snapshot, so the Raft log does not bring these entries back.
