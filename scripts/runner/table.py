@@ -390,19 +390,22 @@ BENCHMARKS = {
     "measure/nodes": "scripts/growth nodes",
     "measure/keys": "scripts/growth keys",
 }
+# These parts mostly wait, and their limits are whole seconds. So they run side by side, and all others alone.
+WAITING = ["soak/partitions", *(f"soak/regions/{name}" for name in ("outage", "promotion", "lossless"))]
 
 
 def measure(part: str) -> Check:
     """Unless BENCHMARKS has the command, `measure/NAME` runs a benchmark, and `soak/NAME` a part of scripts/soak."""
     kind, *names = part.split("/")
     usual = f"scripts/soak {' '.join(names)}" if kind == "soak" else f"scripts/benchmarks/{names[0]}"
-    return Check(part, BENCHMARKS.get(part, usual), needs=("build/packages",))
+    track = names[-1] if part in WAITING else ""
+    return Check(part, BENCHMARKS.get(part, usual), needs=("build/packages",), track=track)
 
 
 FIGURES = [
     *PROFILE,
     *PACKAGES,
-    *map(measure, catalog.PARTS),
+    *map(measure, sorted(catalog.PARTS, key=lambda part: part in WAITING)),
     Check(
         "figures",
         'scripts/docs/figures write "$candidate/results" "$CONCLAVE_BIN"',
