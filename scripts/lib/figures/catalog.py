@@ -40,7 +40,8 @@ class Tables:
         measurement = results.read(self.part)
         tables = [self.trim(table).markdown() for table in find_tables(measurement.output)]
         command = measurement.command.replace('"$CONCLAVE_BIN"', "BINARY")
-        return "\n\n".join([*tables, f"From `{command}`{mention_machine(measurement, results)}."])
+        misses = f" **Beyond the benchmark's limit:** {measurement.misses}." if measurement.misses else ""
+        return "\n\n".join([*tables, f"From `{command}`{mention_machine(measurement, results)}.{misses}"])
 
     def trim(self, table: Table) -> Table:
         table = table.without(*self.without)

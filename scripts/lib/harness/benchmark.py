@@ -14,6 +14,9 @@ from lib.harness.client import Json
 from lib.harness.dev import read_variables
 from lib.harness.tools import ROOT
 
+# Begins the last line of a benchmark that has measured everything, but has missed a limit.
+MISS_MARK = "Beyond the limit: "
+
 
 class DevCluster:
     """The command line of a running `conclave dev`. The commands run beside the cluster's folder."""
@@ -69,7 +72,7 @@ class Report:
 
     def finish(self) -> None:
         if self.misses:
-            sys.exit("Beyond the limit: " + "; ".join(self.misses))
+            sys.exit(MISS_MARK + "; ".join(self.misses))
 
 
 @contextmanager

@@ -11,6 +11,7 @@ from lib.figures import catalog
 from lib.figures.pages import check_figures, format_region, write_figures
 from lib.figures.results import FigureError, Results
 from lib.figures.tables import find_tables
+from lib.harness.benchmark import Report
 
 DISTANCE = """\
 | nodes | round trip, ms | far nodes | slowest call, ms | limits |
@@ -101,6 +102,20 @@ class Figures(unittest.TestCase):
             self.record("soak/distance", log, result)
             self.assertEqual(len(self.write()), 1)
             self.assertEqual(check_figures(self.root), [f"{catalog.PERFORMANCE}: the region distance is empty"])
+
+    def test_a_finished_benchmark_that_missed_a_limit_is_shown_with_the_miss(self):
+        report = Report()
+        report.misses += ["CreateKey, 1/s", "election timeouts"]
+        with self.assertRaises(SystemExit) as ended:
+            report.finish()
+        log = f"| a | b |\n|---|---|\n| CreateKey, 1/s | 7 |\n{ended.exception}"
+        self.record("measure/many-keys", log, "FAILED 5 0123456789 abc")
+        self.assertEqual(self.write(), [])
+        self.assertIn("| CreateKey, 1/s | 7 |", self.read())
+        self.assertIn("limit:** CreateKey, 1/s; election timeouts.", self.read())
+        for result in ["interrupted 5 0123456789 abc", "FAILED 5 0123456789 def"]:
+            self.record("measure/many-keys", log, result)
+            self.assertEqual(len(self.write()), 1)
 
     def test_the_readme_and_the_chart_show_the_same_medians_and_no_aims(self):
         self.write()
