@@ -48,10 +48,11 @@ class Tables:
         return table.worst_by(self.worst_by) if self.worst_by else table
 
 
+COST_DETAILS = ("binary", "in a Raft entry", "kernel, µs", "context switches")
 # The fault harness adds the column `limits`, which says only "met" in a part that has passed.
 TABLES = {
-    "cost": Tables("measure/cost", ("binary",)),
-    "batches": Tables("measure/batches", ("binary",)),
+    "cost": Tables("measure/cost", COST_DETAILS),
+    "batches": Tables("measure/batches", COST_DETAILS),
     "operations": Tables("measure/operations"),
     "xks": Tables("measure/xks"),
     "kmip": Tables("measure/kmip"),
