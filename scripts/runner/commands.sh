@@ -74,11 +74,14 @@ run_tests() {
   local -A ignored=([short]=default [long]=only [both]=all [soak]=all)
   local profile=default status=0
   [ "$1" != soak ] || profile=soak
-  local report="target/nextest/$profile/junit.xml"
-  rm -f "$report"
+  # Checks run side by side, so each one has its own report.
+  local store="${check_folder:?}/nextest"
+  local report="$store/$profile/junit.xml"
+  rm -rf "$store"
+  printf 'store.dir = "%s"\n' "$store" >"$store.toml"
   # Half of a cluster test's time is waiting, so there are two threads for each core, and one for the group `waiting`.
-  nextest --profile "$profile" --run-ignored "${ignored[$1]}" \
-    --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" "${@:2}" 2>&1 | tee "${check_folder:?}/tests" || status=$?
+  nextest --profile "$profile" --run-ignored "${ignored[$1]}" --tool-config-file "runner:$store.toml" \
+    --test-threads "${test_threads:-$((2 * $(nproc) + 1))}" "${@:2}" 2>&1 | tee "$check_folder/tests" || status=$?
   printf '\nThe ten slowest tests, in seconds:\n'
   sed -nE 's/^ +[A-Z-]+ \[ *([0-9.]+)s\] (\([^)]*\) )?/\1  /p' "$check_folder/tests" | sort -u | sort -rn | awk 'NR <= 10'
   # nextest hides the output of a test that passes, even if the test has skipped a part.

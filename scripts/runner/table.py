@@ -330,14 +330,15 @@ RELEASE = [
     *stage(
         "test",
         [
-            Check("sources", f"{step('book').command}; {RUNNER_TESTS}; {SOURCES}", uses_binary=False),
-            Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False),
-            step("dependencies"),
-            Check("aws-models", "scripts/checks/aws-models", uses_binary=False),
             Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests both --filterset '{OTHER_TESTS}'"),
             step("neighbours"),
-            Check("sizes", run_in_turn(LARGE)),
-            Check("aws", run_in_turn([AWS])),
+            # The sizes use less than one core, so the next parts and the faults run beside them.
+            Check("sizes", run_in_turn(LARGE), track="side"),
+            Check("sources", f"{step('book').command}; {RUNNER_TESTS}; {SOURCES}", uses_binary=False, track="third"),
+            Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False, track="third"),
+            step("dependencies", "third"),
+            Check("aws-models", "scripts/checks/aws-models", uses_binary=False, track="third"),
+            Check("aws", run_in_turn([AWS]), track="third"),
         ],
         BUILDS,
     ),
@@ -345,11 +346,21 @@ RELEASE = [
         "faults",
         [
             Check("runs", f"fault_runs $seed 0 {FAULTS}", track="main"),
-            Check("year", YEAR, track="side"),
+            Check("year", YEAR, track="main"),
+            # The harness runs these side by side. They have time limits, so only parts that wait should remain by now.
+            Check("regions", "jepsen regions outage promotion lossless fencing disaster", track="main"),
             Check("renewal", RENEWAL, track="third"),
             Check("siem", f"{SIEM.sizes} run_tests soak --filterset '{SIEM.filterset}'", track="third"),
-            # The harness runs these side by side, and their heavy load has time limits.
-            Check("regions", "jepsen regions outage promotion lossless fencing disaster"),
+        ],
+        BUILDS,
+    ),
+    *stage(
+        "limits",
+        [
+            # This part mostly waits, and its limits are whole seconds.
+            Check("partitions", "jepsen measure partitions", track="third"),
+            Check("failover", "jepsen measure failover --kills 50"),
+            Check("tests", run_in_turn(TIMED)),
         ],
         BUILDS,
     ),
@@ -368,15 +379,6 @@ RELEASE = [
             # These have unoptimized nodes, which miss their time limits beside other load.
             Check("upgrade", f"upgrade_from {PREVIOUS_RELEASE}"),
             Check("next-upgrade", f"upgrade next; {step('upgrade').command}"),
-        ],
-        BUILDS,
-    ),
-    *stage(
-        "limits",
-        [
-            Check("failover", "jepsen measure failover --kills 50"),
-            Check("partitions", "jepsen measure partitions"),
-            Check("tests", run_in_turn(TIMED)),
         ],
         BUILDS,
     ),

@@ -15,6 +15,14 @@ SCRIPTS = Path(__file__).parents[2]
 COPIED = ["test", "soak", "release", "runner", "lib"]
 # Each stand-in notes its call, and fails if the call contains the text in FAIL.
 STAND_IN = 'echo "${0##*/} $*" >>"$WORK/ran"; [[ "${0##*/} $*" != *"${FAIL:-nothing at all}"* ]] || exit 1'
+# For a stand-in of Cargo: `report LINE` writes nextest's report into the store that the call names, if it names one.
+REPORT = """
+call="$*"
+report() {
+  [[ "$call" =~ --profile\\ ([a-z]+).*--tool-config-file\\ runner:([^ ]+) ]] || return 0
+  install -D /dev/stdin "$(cut -d'"' -f2 "${BASH_REMATCH[2]}")/${BASH_REMATCH[1]}/junit.xml" <<<"<system-err>$1"
+}
+"""
 # A check can wait for a file. Only a stuck test reaches the limit of two minutes.
 HELPERS = """
 note() { printf '%s ' "$1" >>"$WORK/ran"; }

@@ -5,11 +5,11 @@ import subprocess
 
 from lib.figures import catalog
 from runner import table
-from runner.tests.clone import STAND_IN, CloneTest
+from runner.tests.clone import REPORT, STAND_IN, CloneTest
 
 CARGO = f"""
-mkdir -p target/nextest/{{default,soak}}
-echo "<system-err>${{SKIP:-}}" | tee target/nextest/{{default,soak}}/junit.xml >/dev/null
+{REPORT}
+report "${{SKIP:-}}"
 if [ -n "${{CONCLAVE_FIRST_SEED:-}}" ]; then
   echo "searched the seeds $CONCLAVE_FIRST_SEED to $((CONCLAVE_FIRST_SEED + CONCLAVE_SEARCH_SECS)) (${{NOTE:-}})"
 fi

@@ -3,10 +3,11 @@
 import re
 
 from runner import table
-from runner.tests.clone import STAND_IN, CloneTest
+from runner.tests.clone import REPORT, STAND_IN, CloneTest
 
 SUMMARY = "Summary [ 1.0s] 2 tests run: 2 passed"
 CARGO = f"""
+{REPORT}
 if [[ "$*" == *checks* ]]; then
   [ "$RUSTC_WORKSPACE_WRAPPER" = "$PWD/scripts/lib/checks-rustc" ] || exit 1
   [ -z "${{WARNS:-}}" ] || echo 'warning: `conclave-kms` (lib) generated 1 warning' >&2
@@ -14,8 +15,7 @@ fi
 if [ "$1" = build ] && [ -n "${{USES_MAKE:-}}" ]; then make; fi
 if [[ "$*" == *--skip* ]] && [ -n "${{USES_NPM:-}}" ]; then npm; fi
 if [ "$1 $2" = "nextest run" ]; then
-  mkdir -p target/nextest/default
-  echo '<system-err>!! A test skips a part' >target/nextest/default/junit.xml
+  report '!! A test skips a part'
   echo '{SUMMARY}' >&2
 fi
 {STAND_IN}
