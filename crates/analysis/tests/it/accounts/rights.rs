@@ -109,6 +109,18 @@ fn domain_with_users(owner: Team) -> TestDomain {
     domain
 }
 
+/// Every user of the other accounts, with and without a tenant.
+fn list_situations(owner: Team) -> Vec<Situation> {
+    let mut situations = Vec::new();
+    for team in [FIRST, PAY, SHOP].into_iter().filter(|team| *team != owner) {
+        for (user, roles) in USERS {
+            let tenants = [None, Some("a")];
+            situations.extend(tenants.map(|tenant| Situation { team, user, roles, tenant }));
+        }
+    }
+    situations
+}
+
 fn request(operation: &str, arn: &str, tenant: Option<&str>) -> Request {
     let request = match operation {
         "Encrypt" => encryption(arn, tenant).try_into(),
@@ -127,25 +139,12 @@ fn request(operation: &str, arn: &str, tenant: Option<&str>) -> Request {
 #[test]
 fn the_answer_predicts_real_requests_of_other_accounts() {
     let mut allowed = 0;
-    let owners = [FIRST, PAY].map(|owner| {
-        let domain = domain_with_users(owner);
-        let model = owner.model(&domain);
-        let mut situations = Vec::new();
-        for team in [FIRST, PAY, SHOP].into_iter().filter(|team| *team != owner) {
-            for (user, roles) in USERS {
-                situations.extend([None, Some("a")].map(|tenant| Situation {
-                    team,
-                    user,
-                    roles,
-                    tenant,
-                }));
-            }
-        }
-        (owner, domain, model, situations)
-    });
     let seeds = Seeds::from_env(0..8);
     for seed in seeds.iter() {
-        for (owner, domain, model, situations) in &owners {
+        for owner in [FIRST, PAY] {
+            // A domain that served all seeds would reach its quota of keys in a long search.
+            let domain = &domain_with_users(owner);
+            let model = &owner.model(domain);
             let dice = &mut Dice::new(seed);
             let metadata = owner.create_key(domain, "");
             for _ in 0..dice.below(3) {
@@ -159,7 +158,7 @@ fn the_answer_predicts_real_requests_of_other_accounts() {
             let statements = (0..=dice.below(5)).map(|_| statement(dice)).collect();
             let key = owner.finish_key(domain, metadata, statements);
             let answer = who_can(model, &key);
-            for situation in situations {
+            for situation in &list_situations(owner) {
                 let account = format!("account/{}", situation.team.id);
                 let caller = situation.team.principal(situation.user);
                 for operation in ["Encrypt", "GenerateDataKey", "PutKeyPolicy"] {
