@@ -39,6 +39,19 @@ async fn commit_from(cluster: &Cluster, via: u64, numbers: std::ops::Range<u64>)
     }
 }
 
+/// Commits with node `id` in every quorum. A node that merely has applied entries may not have
+/// reported them yet, and no peer would then notice their loss.
+async fn commit_with(cluster: &Cluster, id: u64, numbers: std::ops::Range<u64>) {
+    // After a restart of the leader, the others name it until they have elected a new one.
+    cluster.commit(id, numbers.start).await;
+    cluster.converge().await;
+    let leader = cluster.leader().await;
+    let spare = (1..=3).find(|it| ![id, leader].contains(it)).unwrap();
+    cluster.links.cut(leader, spare, true);
+    commit_from(cluster, leader, numbers).await;
+    cluster.links.cut(leader, spare, false);
+}
+
 async fn wait_until_ready(cluster: &Cluster) {
     for (id, node) in &cluster.nodes {
         eventually("every node is ready", async || {
@@ -72,7 +85,7 @@ async fn a_rolled_back_node_neither_votes_nor_acknowledges() {
         let (image, newest) = (images.path().join("old"), images.path().join("new"));
         copy(&cluster.data_dir(back), &image);
         cluster.start(back).await;
-        commit_from(&cluster, via, 20..40).await;
+        commit_with(&cluster, back, 20..40).await;
         cluster.converge().await;
         cluster.stop(back).await;
         copy(&cluster.data_dir(back), &newest);
@@ -101,8 +114,7 @@ async fn a_rollback_while_all_nodes_were_down_is_detected() {
     cluster.stop(3).await;
     copy(&cluster.data_dir(3), images.path());
     cluster.start(3).await;
-    let via = if via == 3 { 1 } else { via };
-    commit_from(&cluster, via, 20..40).await;
+    commit_with(&cluster, 3, 20..40).await;
     let (size, _) = cluster.converge().await;
     for id in 1..=3 {
         cluster.stop(id).await;
@@ -133,10 +145,7 @@ async fn a_voter_that_returns_late_still_reveals_a_rollback() {
     // Only the leader learns the node's new disk position.
     cluster.links.cut(back, other, true);
     cluster.links.cut(other, back, true);
-    // The commits need this node, so the leader has its acknowledgements.
-    cluster.links.cut(leader, other, true);
-    commit_from(&cluster, leader, 0..20).await;
-    cluster.links.cut(leader, other, false);
+    commit_with(&cluster, back, 0..20).await;
     cluster.converge().await;
     cluster.stop(back).await;
     cluster.links.isolate(leader, true);
