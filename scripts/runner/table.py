@@ -347,7 +347,7 @@ RELEASE = [
         [
             Check("runs", f"fault_runs $seed 0 {FAULTS}", track="main"),
             Check("year", YEAR, track="main"),
-            # The harness runs these side by side. They have time limits, so only parts that wait should remain by now.
+            # The harness runs these side by side. They have time limits, so they wait for the runs and the year.
             Check("regions", "jepsen regions outage promotion lossless fencing disaster", track="main"),
             Check("renewal", RENEWAL, track="third"),
             Check("siem", f"{SIEM.sizes} run_tests soak --filterset '{SIEM.filterset}'", track="third"),
