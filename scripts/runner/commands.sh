@@ -202,6 +202,11 @@ install_surroundings() {
   { have rpmbuild && have skopeo; } || install_packages rpm skopeo
 }
 
+# Applies to the rest of the check.
+lower_priority() {
+  renice --priority 19 --pid "$$" >/dev/null
+}
+
 record_profile() {
   require_commit
   scripts/package --record "$candidate/conclave.profdata"

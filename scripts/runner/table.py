@@ -297,11 +297,16 @@ def run_in_turn(modules: Sequence[Module]) -> str:
     return f"{variables} test_threads=1 run_tests soak --filterset '{match_any(modules)}'"
 
 
+def fill_in(checks: Iterable[Check]) -> list[Check]:
+    """Parts without time limits. They run in turn, and get only the processor time that the other tracks leave."""
+    return [replace(check, command=f"lower_priority; {check.command}", track="third") for check in checks]
+
+
 LARGE = [module for module in MODULES if module.sizes]
 TIMED = [module for module in MODULES if module.is_timed]
 OTHER_TESTS = f"not (test(/^neighbours::table::/) or {match_any([*LARGE, *TIMED, AWS, SIEM])})"
-# These take two fifths of the time of all lanes.
-SLOW_LANES = "long/kubernetes long/pkcs11_check"
+# These take half of the time of all lanes.
+SLOW_LANES = "long/kubernetes long/last_state long/pkcs11_check"
 
 TEST_BUILDS = stage(
     "build",
@@ -309,9 +314,21 @@ TEST_BUILDS = stage(
         replace(setup("tools", "require_commit; install_tools; install_surroundings"), is_repeated=True),
         setup("tests", "build_with_rust_and_gcc"),
         setup("searches", "optimized_nextest --no-run; build_drivers"),
-        setup("next-version", "build_next_version"),
-        setup("previous-release", f"scripts/compatibility/build-release --unoptimized {PREVIOUS_RELEASE}"),
     ],
+)
+OTHER_VERSIONS = stage(
+    "build",
+    fill_in(
+        [
+            Check("next-version", "build_next_version", uses_binary=False),
+            Check(
+                "previous-release",
+                f"scripts/compatibility/build-release --unoptimized {PREVIOUS_RELEASE}",
+                uses_binary=False,
+            ),
+        ]
+    ),
+    TEST_BUILDS,
 )
 PROFILE = stage("build", [setup("profile", "record_profile")])
 PACKAGES = stage("build", [Check("packages", "build_packages", builds_binary=True, is_required=True)], PROFILE)
@@ -331,17 +348,24 @@ RELEASE = [
         "test",
         [
             Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests both --filterset '{OTHER_TESTS}'"),
-            step("neighbours"),
-            # The sizes use less than one core, so the next parts and the faults run beside them.
+            # These use less than one core, so the faults run beside them.
+            step("neighbours", "side"),
             Check("sizes", run_in_turn(LARGE), track="side"),
-            Check("sources", f"{step('book').command}; {RUNNER_TESTS}; {SOURCES}", uses_binary=False, track="third"),
-            Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False, track="third"),
-            step("dependencies", "third"),
-            Check("aws-models", "scripts/checks/aws-models", uses_binary=False, track="third"),
+            # This part mostly waits. It comes first, so that no build disturbs the time limits of the neighbours.
+            Check("siem", f"{SIEM.sizes} run_tests soak --filterset '{SIEM.filterset}'", track="third"),
             Check("aws", run_in_turn([AWS]), track="third"),
+            Check("sources", f"{step('book').command}; {RUNNER_TESTS}; {SOURCES}", uses_binary=False, track="third"),
+            *fill_in(
+                [
+                    Check("builds", f"{DOC_TESTS}; {step('features').command}", uses_binary=False),
+                    step("dependencies"),
+                    Check("aws-models", "scripts/checks/aws-models", uses_binary=False),
+                ]
+            ),
         ],
         BUILDS,
     ),
+    *OTHER_VERSIONS,
     *stage(
         "faults",
         [
@@ -349,8 +373,7 @@ RELEASE = [
             Check("year", YEAR, track="main"),
             # The harness runs these side by side. They have time limits, so they wait for the runs and the year.
             Check("regions", "jepsen regions outage promotion lossless fencing disaster", track="main"),
-            Check("renewal", RENEWAL, track="third"),
-            Check("siem", f"{SIEM.sizes} run_tests soak --filterset '{SIEM.filterset}'", track="third"),
+            Check("renewal", RENEWAL, track="fourth"),
         ],
         BUILDS,
     ),
@@ -380,7 +403,7 @@ RELEASE = [
             Check("upgrade", f"upgrade_from {PREVIOUS_RELEASE}"),
             Check("next-upgrade", f"upgrade next; {step('upgrade').command}"),
         ],
-        BUILDS,
+        BUILDS + OTHER_VERSIONS,
     ),
 ]
 
