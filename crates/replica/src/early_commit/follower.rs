@@ -61,8 +61,10 @@ async fn follow_notices(core: &Core, vote: Vote) -> Result<(), Status> {
         }
         tokio::select! {
             response = responses.message() => {
-                // An older leader sends its usual reports instead.
-                let Some(last) = response?.and_then(|it| it.durable_elsewhere) else { return Ok(()) };
+                // A leader of version 0.5 names no term, and may count the copies of a later one.
+                let response = response?.filter(|it| it.term == vote.leader_id.term);
+                // A still older leader sends its usual reports instead.
+                let Some(last) = response.and_then(|it| it.durable_elsewhere) else { return Ok(()) };
                 let expires = Instant::now() + Duration::from_millis(core.config.election_min_ms / 2);
                 notice = Some(Notice { durable_elsewhere: log_id_from_proto(&last), expires });
             }

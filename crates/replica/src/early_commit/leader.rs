@@ -25,6 +25,7 @@ pub(crate) fn stream_notices(
     unfold((core, caller, None), move |(core, caller, sent)| async move {
         let next = next_notice(&core, follower, caller.as_ref(), sent).await?;
         let notice = WatchLeaderResponse {
+            term: next.leader_id.term,
             durable_elsewhere: Some(log_id_to_proto(&next)),
             ..Default::default()
         };
@@ -57,6 +58,9 @@ async fn next_notice(
 
 /// The last uncommitted entry that has a majority once `follower` syncs it. The metrics are of a
 /// single moment, and count an entry for a voter only after its sync under the present vote.
+///
+/// The entry must be of that vote too: a later leader may replace an older entry, although a
+/// majority has it (Raft paper, figure 8).
 fn durable_elsewhere(metrics: &RaftMetrics, follower: RaftId) -> Option<LogId> {
     let voters = metrics.membership_config.get_joint_config().first()?;
     if !is_membership_stable(metrics) || !voters.contains(&follower) {
@@ -71,5 +75,7 @@ fn durable_elsewhere(metrics: &RaftMetrics, follower: RaftId) -> Option<LogId> {
     let mut others: Vec<_> = voters.iter().filter(|id| **id != follower).map(synced_by).collect();
     others.sort_unstable();
     let needed = voters.len() / 2;
-    others.get(others.len() - needed)?.filter(|last| Some(*last) > metrics.local_committed)
+    let last = (*others.get(others.len() - needed)?)?;
+    let is_of_this_term = last.leader_id == metrics.vote.leader_id;
+    (is_of_this_term && Some(last) > metrics.local_committed).then_some(last)
 }

@@ -99,14 +99,55 @@ async fn a_follower_counts_no_disk_before_its_sync() {
 }
 
 /// Figure 8 of the Raft paper: an entry of term 1 reaches a majority in term 3, and the leader of
-/// term 2 still replaces it. The test plays the nodes 2 and 3.
+/// term 2 still replaces it.
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_of_an_earlier_term_commit_nothing() {
+    let (cluster, notices) = follower_with_an_uncommitted_use().await;
+    append(&cluster, id(3, 2, 0).leader_id, Some(USE), &[], FIRST).await;
+    notices.send_replace((3, USE));
+    sleep(2 * QUIET).await;
+    assert_eq!(cluster.node(1).status().applied_index, 0, "a later leader may replace this entry");
+
+    let (replacement, current) = (id(2, 3, 1), id(4, 3, 2));
+    let entries = [replacement, current].map(use_entry);
+    append(&cluster, current.leader_id, Some(FIRST), &entries, replacement).await;
+    notices.send_replace((4, current));
+    let is_applied = async || (cluster.node(1).status().applied_index == 2).then_some(());
+    eventually("the same notice commits an entry of the present term", is_applied).await;
+}
+
+/// The follower is still in term 1, while its leader counts the copies that it makes in term 3.
+/// A leader of version 0.5 does not say in which term it counts.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notice_commits_only_if_it_names_the_followers_term() {
+    for term in [0, 3] {
+        let (cluster, notices) = follower_with_an_uncommitted_use().await;
+        notices.send_replace((term, USE));
+        sleep(2 * QUIET).await;
+        assert_eq!(cluster.node(1).status().applied_index, 0, "the notice names the term {term}");
+
+        notices.send_replace((1, USE));
+        eventually("a notice of term 1 commits the entry", async || {
+            append(&cluster, USE.leader_id, Some(USE), &[], FIRST).await;
+            (cluster.node(1).status().applied_index == 1).then_some(())
+        })
+        .await;
+    }
+}
+
+const FIRST: LogId = id(1, 2, 0);
+const USE: LogId = id(1, 2, 1);
+
+const fn id(term: u64, node_id: u64, index: u64) -> LogId {
+    LogId { leader_id: Leader { term, node_id }, index }
+}
+
+/// Starts node 1 with the entries `FIRST` and `USE`. The test plays the nodes 2 and 3, which repeat
+/// the newest notice: a term and an entry.
+async fn follower_with_an_uncommitted_use() -> (Cluster, watch::Sender<(u64, LogId)>) {
     let mut cluster = Cluster::empty(PATIENT);
     cluster.start(1).await;
-    let id = |term, node_id, index| LogId::new(Leader { term, node_id }, index);
-    let (first, old, replacement) = (id(1, 2, 0), id(1, 2, 1), id(2, 3, 1));
-    let notices = watch::Sender::new(first);
+    let notices = watch::Sender::new((1, FIRST));
     let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = incoming.local_addr().unwrap().to_string();
     let sender = NoticeSender(notices.clone());
@@ -115,26 +156,9 @@ async fn copies_of_an_earlier_term_commit_nothing() {
     let played = |id| (id, PeerNode { name: format!("node-{id}"), peer: address.clone() });
     let nodes = BTreeMap::from([(1, cluster.peer(1)), played(2), played(3)]);
     let membership = Some(Membership::new(vec![BTreeSet::from([1, 2, 3])], nodes).unwrap());
-    let members = Entry { log_id: first, payload: Payload { command: None, membership } };
-
-    append(&cluster, first.leader_id, None, &[members, use_entry(old)], first).await;
-    append(&cluster, id(3, 2, 0).leader_id, Some(old), &[], first).await;
-    notices.send_replace(old);
-    sleep(2 * QUIET).await;
-    assert_eq!(cluster.node(1).status().applied_index, 0, "a later leader may replace this entry");
-
-    let current = id(4, 3, 2);
-    append(
-        &cluster,
-        current.leader_id,
-        Some(first),
-        &[replacement, current].map(use_entry),
-        replacement,
-    )
-    .await;
-    notices.send_replace(current);
-    let is_applied = async || (cluster.node(1).status().applied_index == 2).then_some(());
-    eventually("the same notice commits an entry of the present term", is_applied).await;
+    let members = Entry { log_id: FIRST, payload: Payload { command: None, membership } };
+    append(&cluster, FIRST.leader_id, None, &[members, use_entry(USE)], FIRST).await;
+    (cluster, notices)
 }
 
 fn use_entry(log_id: LogId) -> Entry {
@@ -176,7 +200,7 @@ async fn append(
 
 /// The service of a leader that only repeats its newest notice.
 #[derive(Clone)]
-struct NoticeSender(watch::Sender<LogId>);
+struct NoticeSender(watch::Sender<(u64, LogId)>);
 
 impl ServerStreamingService<peer::WatchLeaderRequest> for NoticeSender {
     type Response = peer::WatchLeaderResponse;
@@ -186,9 +210,10 @@ impl ServerStreamingService<peer::WatchLeaderRequest> for NoticeSender {
     fn call(&mut self, _: Request<peer::WatchLeaderRequest>) -> Self::Future {
         let notices = unfold(self.0.subscribe(), |newest| async move {
             sleep(QUIET / 20).await;
-            let durable_elsewhere = Some(codec::log_id_to_proto(&newest.borrow()));
+            let (term, last) = *newest.borrow();
+            let durable_elsewhere = Some(codec::log_id_to_proto(&last));
             Some((
-                Ok(peer::WatchLeaderResponse { durable_elsewhere, ..Default::default() }),
+                Ok(peer::WatchLeaderResponse { term, durable_elsewhere, ..Default::default() }),
                 newest,
             ))
         });
