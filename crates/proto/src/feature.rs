@@ -1,7 +1,7 @@
 //! The features that an older node cannot ignore, each with its feature level.
 //!
-//! A *feature level* is the oldest version that may take part in a domain. A level on the main
-//! branch never gains a feature, because any commit there may be a release.
+//! A *feature level* is the oldest version that may take part in a domain. A release adds one
+//! level. That level gains features until the release, and none afterwards.
 
 use std::fmt;
 
@@ -110,6 +110,9 @@ define_features! {
     /// External ids, reactivation and versioned listings. An older node would not find a stored key by its external id,
     /// and would change one without a new version of the listing.
     MovedStoredKeys: 25, "an external id or a reactivation of a stored key";
+    /// A pending rekey links its root key with the complete one. An older node would keep the wraps
+    /// after the rekey has completed.
+    RootKeyWraps: 26, "the wraps of a pending root key";
 }
 
 impl Feature {
