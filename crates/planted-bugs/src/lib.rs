@@ -1,13 +1,15 @@
 //! Deliberate bugs that show whether the tests find faults. `scripts/planted-bugs` tries each bug.
 //!
-//! With the feature `enabled`, the environment variable `CONCLAVE_PLANTED_BUG` names one active [`Bug`]. Without the feature,
-//! [`Bug::is_active`] is the constant `false`.
+//! With the feature `enabled`, the environment variable `CONCLAVE_PLANTED_BUG` names one active [`Bug`]. A model plants a bug
+//! for its own thread instead, with [`with_bug`]. In a release build, [`Bug::is_active`] is the constant `false`.
+
+use std::cell::Cell;
 
 #[cfg(all(feature = "enabled", not(debug_assertions)))]
 compile_error!("a release build must not contain planted bugs");
 
 /// A mistake that replicated systems have made in practice.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A listing skips the read barrier.
     StaleRead,
@@ -47,13 +49,63 @@ pub enum Bug {
     EarlierTermCounted,
     /// A serving thread calls the backup directory, and so hangs with its mount.
     BackupCallBlocks,
+    /// A leader's notice names an entry of an earlier term.
+    EarlierTermNamed,
+    /// A follower believes a notice that names no term, or another one.
+    NoticeTermIgnored,
+    /// A promotion promises to lose no write, although a silent member may have been promoted.
+    SilentSiteCalledLossless,
+    /// A fenced member keeps its challenge when it answers the survey of a promotion.
+    ResumeSurvivesSurvey,
+    /// A node keeps a root key that has ended, and serves with it.
+    EndedRootKept,
+    /// A rekey commits without a member that needs a share of it to open.
+    StrandedMemberIgnored,
+    /// A node deletes its last share when another rekey supersedes it.
+    LastShareDeleted,
+    /// A pending rekey does not wrap the complete root key.
+    CompleteRootNotWrapped,
+    /// A pending rekey escrows no share for a missing member.
+    SharesNotEscrowed,
+    /// A member without the pending root key demands that key from a new member.
+    UnheldRootDemanded,
+    /// A leaving node generates the next root key.
+    LeavingNodeDeals,
+    /// A node tries to unwrap only its newest share.
+    OnlyNewestShareTried,
+    /// Nobody ends the reservation of a failed rekey.
+    ReservationKept,
+    /// Restart readiness takes any majority to open while a rekey is pending.
+    AnyMajorityPromised,
+    /// `operator prove` lets operators destroy other shares that may yet count.
+    OtherSharesDismissed,
+    /// `operator recover` looks for root keys only in the newest share file.
+    OnlyPlanRecovered,
+}
+
+thread_local! {
+    static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+}
+
+/// Runs `work` with `bug` active on this thread.
+///
+/// # Panics
+/// In a release build, which has no bugs to activate.
+pub fn with_bug<T>(bug: Bug, work: impl FnOnce() -> T) -> T {
+    let before = PLANTED.replace(Some(bug));
+    assert!(bug.is_active(), "a release build has no planted bugs");
+    let result = work();
+    PLANTED.set(before);
+    result
 }
 
 impl Bug {
-    /// Whether this process has the bug.
+    /// Whether this process or this thread has the bug.
     #[inline(always)]
     pub fn is_active(self) -> bool {
-        cfg!(feature = "enabled")
-            && std::env::var("CONCLAVE_PLANTED_BUG").is_ok_and(|name| name == format!("{self:?}"))
+        let is_named =
+            || std::env::var("CONCLAVE_PLANTED_BUG").is_ok_and(|name| name == format!("{self:?}"));
+        cfg!(debug_assertions) && PLANTED.get() == Some(self)
+            || cfg!(feature = "enabled") && is_named()
     }
 }

@@ -1,0 +1,3 @@
+//! The models, and a test of the search itself.
+
+mod search;
