@@ -53,6 +53,8 @@ pub enum Bug {
     EarlierTermNamed,
     /// A follower believes a notice that names no term, or another one.
     NoticeTermIgnored,
+    /// A follower commits a change of a record early.
+    WriteCommittedEarly,
     /// A promotion promises to lose no write, although a silent member may have been promoted.
     SilentSiteCalledLossless,
     /// A fenced member keeps its challenge when it answers the survey of a promotion.

@@ -75,7 +75,7 @@ mod config;
 mod core;
 mod counters;
 mod disk;
-mod early_commit;
+pub mod early_commit;
 mod election;
 mod fence;
 #[doc(hidden)]

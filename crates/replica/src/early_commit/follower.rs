@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_planted_bugs::Bug;
-use conclave_proto::peer::WatchLeaderRequest;
+use conclave_proto::peer::{WatchLeaderRequest, WatchLeaderResponse};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
 
+use super::rules::Notice;
 use crate::codec::log_id_from_proto;
 use crate::core::Core;
-use crate::types::{Command, Entry, LogId, Vote};
+use crate::types::{Command, Entry, Vote};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
-struct Notice {
-    durable_elsewhere: LogId,
+struct FreshNotice {
+    notice: Notice,
     expires: Instant,
 }
 
@@ -50,43 +50,44 @@ async fn follow_notices(core: &Core, vote: Vote) -> Result<(), Status> {
     let request = WatchLeaderRequest { durable_for: core.own_id() };
     let mut responses = core.peers.client(leader, &node)?.watch_leader(request).await?.into_inner();
     let mut applied = core.applied.watch();
-    let mut notice = None::<Notice>;
+    let mut fresh = None::<FreshNotice>;
     loop {
         let synced = core.log_backlog.next_write();
         let applied_index = *applied.borrow_and_update();
-        notice = notice
-            .filter(|it| Instant::now() < it.expires && applied_index < it.durable_elsewhere.index);
-        if let Some(notice) = notice {
-            commit(core, vote, notice.durable_elsewhere).await?;
+        fresh = fresh.filter(|FreshNotice { notice, expires }| {
+            Instant::now() < *expires && applied_index < notice.durable_elsewhere.index
+        });
+        if let Some(fresh) = fresh {
+            commit(core, vote, fresh.notice).await?;
         }
         tokio::select! {
             response = responses.message() => {
-                // A leader of version 0.5 names no term, and may count the copies of a later one.
-                let response = response?.filter(|it| it.term == vote.leader_id.term);
-                // A still older leader sends its usual reports instead.
-                let Some(last) = response.and_then(|it| it.durable_elsewhere) else { return Ok(()) };
+                let notice = response?.and_then(parse_notice);
+                let Some(notice) = notice.filter(|it| it.is_from(vote.leader_id)) else { return Ok(()) };
                 let expires = Instant::now() + Duration::from_millis(core.config.election_min_ms / 2);
-                notice = Some(Notice { durable_elsewhere: log_id_from_proto(&last), expires });
+                fresh = Some(FreshNotice { notice, expires });
             }
-            () = synced, if notice.is_some() => {}
-            _ = applied.changed(), if notice.is_some() => {}
+            () = synced, if fresh.is_some() => {}
+            _ = applied.changed(), if fresh.is_some() => {}
         }
     }
 }
 
-async fn commit(core: &Core, vote: Vote, durable_elsewhere: LogId) -> Result<(), Status> {
+/// `None` for the usual report, which a leader older than 0.5 sends instead.
+fn parse_notice(response: WatchLeaderResponse) -> Option<Notice> {
+    let durable_elsewhere = log_id_from_proto(&response.durable_elsewhere?);
+    Some(Notice { term: response.term, durable_elsewhere })
+}
+
+async fn commit(core: &Core, vote: Vote, notice: Notice) -> Result<(), Status> {
     // openraft takes the request below for the leader's, and renews the lease.
     if !core.readiness.may_vote() || !core.leader_monitor.has_live_leader(Instant::now()) {
         return Ok(());
     }
-    let may_commit = |entry: &Entry| {
-        let is_of_this_term = entry.log_id.leader_id == vote.leader_id;
-        (is_of_this_term || Bug::EarlierTermCounted.is_active())
-            // The same node may lead a later term by now, with another log.
-            && entry.log_id.leader_id == durable_elsewhere.leader_id
-            && entry.log_id.index <= durable_elsewhere.index
-            && entry.payload.membership.is_none()
-            && entry.payload.command.as_ref().is_some_and(Command::has_only_uses)
+    let may_commit = |Entry { log_id, payload }: &Entry| {
+        let has_only_uses = payload.membership.is_none()
+            && payload.command.as_ref().is_some_and(Command::has_only_uses);
+        notice.may_commit(vote.leader_id, *log_id, has_only_uses)
     };
     let Some(last) = core.log_tail.durable_while(vote, may_commit) else { return Ok(()) };
     let request = AppendEntriesRequest {

@@ -10,6 +10,7 @@ use futures::stream::unfold;
 use openraft::async_runtime::WatchReceiver;
 use tonic::Status;
 
+use super::rules::{LeaderView, Notice, durable_elsewhere};
 use crate::codec::log_id_to_proto;
 use crate::core::{Core, RaftMetrics};
 use crate::leader::is_membership_stable;
@@ -25,11 +26,11 @@ pub(crate) fn stream_notices(
     unfold((core, caller, None), move |(core, caller, sent)| async move {
         let next = next_notice(&core, follower, caller.as_ref(), sent).await?;
         let notice = WatchLeaderResponse {
-            term: next.leader_id.term,
-            durable_elsewhere: Some(log_id_to_proto(&next)),
+            term: next.term,
+            durable_elsewhere: Some(log_id_to_proto(&next.durable_elsewhere)),
             ..Default::default()
         };
-        Some((Ok(notice), (core, caller, Some(next))))
+        Some((Ok(notice), (core, caller, Some(next.durable_elsewhere))))
     })
 }
 
@@ -38,7 +39,7 @@ async fn next_notice(
     follower: RaftId,
     caller: Option<&PeerCaller>,
     sent: Option<LogId>,
-) -> Option<LogId> {
+) -> Option<Notice> {
     let round_trips = core.peers.round_trips_to(&core.node(follower)?);
     let mut metrics = core.raft.metrics();
     while core.leader_id() == core.own_id() && core.readiness.may_vote() && check(caller).is_ok() {
@@ -47,8 +48,8 @@ async fn next_notice(
             tokio::time::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
             continue;
         }
-        let next = durable_elsewhere(&metrics.borrow_watched(), follower);
-        if next > sent {
+        let next = notice_for(&metrics.borrow_watched(), follower);
+        if next.map(|notice| notice.durable_elsewhere) > sent {
             return next;
         }
         metrics.changed().await.ok()?;
@@ -56,26 +57,23 @@ async fn next_notice(
     None
 }
 
-/// The last uncommitted entry that has a majority once `follower` syncs it. The metrics are of a
-/// single moment, and count an entry for a voter only after its sync under the present vote.
-///
-/// The entry must be of that vote too: a later leader may replace an older entry, although a
-/// majority has it (Raft paper, figure 8).
-fn durable_elsewhere(metrics: &RaftMetrics, follower: RaftId) -> Option<LogId> {
+/// The metrics are of a single moment, and count an entry for a voter only after its sync under the
+/// present vote.
+fn notice_for(metrics: &RaftMetrics, follower: RaftId) -> Option<Notice> {
     let voters = metrics.membership_config.get_joint_config().first()?;
-    if !is_membership_stable(metrics) || !voters.contains(&follower) {
-        return None;
-    }
     let matched = metrics.replication.as_ref()?;
+    let leader = metrics.vote.leader_id;
     let synced_by = |id: &RaftId| match *id == metrics.id && Bug::LeaderCountedUnsynced.is_active()
     {
-        true => Some(LogId::new(metrics.vote.leader_id, metrics.last_log_index?)),
+        true => Some(LogId::new(leader, metrics.last_log_index?)),
         false => *matched.get(id)?,
     };
-    let mut others: Vec<_> = voters.iter().filter(|id| **id != follower).map(synced_by).collect();
-    others.sort_unstable();
-    let needed = voters.len() / 2;
-    let last = (*others.get(others.len() - needed)?)?;
-    let is_of_this_term = last.leader_id == metrics.vote.leader_id;
-    (is_of_this_term && Some(last) > metrics.local_committed).then_some(last)
+    let synced: Vec<_> = voters.iter().map(|id| (*id, synced_by(id))).collect();
+    let view = LeaderView {
+        leader,
+        synced: &synced,
+        is_membership_stable: is_membership_stable(metrics),
+        committed: metrics.local_committed,
+    };
+    durable_elsewhere(&view, follower)
 }

@@ -5,6 +5,7 @@
 
 mod follower;
 mod leader;
+pub mod rules;
 
 pub(crate) use self::follower::commit_early;
 pub(crate) use self::leader::stream_notices;

@@ -112,8 +112,11 @@ async fn copies_of_an_earlier_term_commit_nothing() {
     let entries = [replacement, current].map(use_entry);
     append(&cluster, current.leader_id, Some(FIRST), &entries, replacement).await;
     notices.send_replace((4, current));
-    let is_applied = async || (cluster.node(1).status().applied_index == 2).then_some(());
-    eventually("the same notice commits an entry of the present term", is_applied).await;
+    eventually("the same notice commits an entry of the present term", async || {
+        append(&cluster, current.leader_id, Some(current), &[], replacement).await;
+        (cluster.node(1).status().applied_index == 2).then_some(())
+    })
+    .await;
 }
 
 /// The follower is still in term 1, while its leader counts the copies that it makes in term 3.
