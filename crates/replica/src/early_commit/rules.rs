@@ -30,6 +30,7 @@ pub struct Notice {
 ///
 /// The entry must be of the leader's present term. A later leader may replace an older entry,
 /// although a majority has it (Raft paper, figure 8).
+#[inline] // so that the model optimizes it
 pub fn durable_elsewhere(view: &LeaderView<'_>, follower: RaftId) -> Option<Notice> {
     let others = view.synced.iter().filter(|(id, _)| *id != follower).map(|(_, last)| *last);
     let is_voter = others.clone().count() < view.synced.len();
