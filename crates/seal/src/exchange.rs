@@ -36,6 +36,7 @@ use conclave_proto::peer::{ReleaseShareRequest, ReleaseShareResponse};
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 use crate::node::NodeSeal;
+use crate::rules;
 use crate::shares::epoch::ShareEpoch;
 
 /// The validity of a nonce, in milliseconds.
@@ -173,8 +174,7 @@ impl ShareReleaser {
         let requester = RaftId(request.requester);
         let nonce = self.check_nonce(requester, &request.nonce, now_ms)?;
         let requested = EpochNumber(request.epoch);
-        // A removed node is still a holder in older dealings, but must get no share of them.
-        if seal.is_excluded(requester, requested) {
+        if !rules::may_release(seal, requester, requested) {
             return Err(ReleaseError::NotAHolder { raft_id: requester });
         }
         let epoch = seal.dealing(requested).ok_or(ReleaseError::OtherEpoch { requested })?;

@@ -15,7 +15,7 @@
 //! 2. [`shares`]: a dealing of the root key, and the shares of the nodes.
 //! 3. [`operator`]: the operator key, and the shares of people.
 //! 4. [`init`] and [`dealing`]: the first dealing, and later dealings.
-//! 5. [`exchange`] and [`node`]: the path of a node from sealed to open.
+//! 5. [`exchange`] and [`node`]: the path of a node from sealed to open. [`rules`] has its decisions.
 //! 6. [`keyring`]: the keys of an open node.
 //! 7. [`membership`]: who may get the root key.
 
@@ -32,6 +32,7 @@ pub mod node;
 pub mod operator;
 pub mod proof;
 pub mod restart_readiness;
+pub mod rules;
 pub mod shares;
 pub mod start_code;
 
@@ -50,7 +51,7 @@ pub use operator::share::{OperatorShareText, OperatorSplit};
 pub use operator::{OperatorKey, OperatorKeyRecord, RecoveryKind, RecoveryPublicKey};
 pub use shares::delivery::Delivery;
 pub use shares::epoch::{HolderSecrets, ShareEpoch};
-pub use shares::epochs::{DealingState, ShareEpochs};
+pub use shares::epochs::{DealingFacts, DealingState, ShareEpochs};
 pub use shares::seal_kind::{SealId, SealKind};
 pub use shares::stored::{Plan, StoredShare};
 pub use shares::wrapped::WrappedShare;

@@ -61,6 +61,11 @@ impl HeldRoots {
         self.0.contains_key(&epoch)
     }
 
+    /// The root key of `epoch`, if the node holds it.
+    pub fn get(&self, epoch: EpochNumber) -> Option<&Key> {
+        self.0.get(&epoch)
+    }
+
     /// Whether the node's root key for `epoch` equals `root`.
     pub fn holds(&self, epoch: EpochNumber, root: &Key) -> bool {
         self.0.get(&epoch).is_some_and(|held| held.ct_eq(root))

@@ -43,6 +43,8 @@ pub use errors::{CollectError, StoreShareError, UnsealError};
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::operator::OperatorKeyRecord;
 use crate::operator::pool::OperatorSharePool;
+use crate::rules::{Custody, ShareFacts};
+use crate::shares::epoch::ShareEpoch;
 use crate::shares::epochs::ShareEpochs;
 use crate::shares::stored::StoredShare;
 
@@ -122,6 +124,32 @@ impl Secrets {
         self.own.retain(|number, _| !is_gone(number));
         self.disk_secrets.retain(|number, _| !is_gone(number));
         self.collected.retain(|number, _| !is_gone(number));
+    }
+}
+
+impl Custody for NodeSeal {
+    type Dealing = ShareEpoch;
+
+    fn me(&self) -> RaftId {
+        self.me
+    }
+
+    fn records(&self) -> Option<&ShareEpochs> {
+        self.epochs.as_ref()
+    }
+
+    fn share_files(&self) -> impl DoubleEndedIterator<Item = ShareFacts> {
+        self.shares.iter().map(|(&number, stored)| ShareFacts {
+            number,
+            is_automatic: stored.share.wrap.kind().is_automatic(),
+            is_unwrapped: self.secrets.own.contains_key(&number),
+            after_theft: stored.after_theft,
+            log_index: stored.log_index,
+        })
+    }
+
+    fn roots(&self) -> impl DoubleEndedIterator<Item = EpochNumber> {
+        self.secrets.opened.iter().copied()
     }
 }
 

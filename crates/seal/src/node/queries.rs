@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use conclave_crypto::sharing::Share;
 use conclave_proto::v1::SealedCause;
 
-use super::{NodeSeal, SealState, Secrets};
+use super::{NodeSeal, SealState};
 use crate::ids::{EpochNumber, RaftId};
 use crate::operator::OperatorKeyRecord;
+use crate::rules;
 use crate::shares::epoch::ShareEpoch;
-use crate::shares::epochs::ShareEpochs;
 use crate::shares::seal_kind::{SealId, SealKind};
 use crate::shares::stored::StoredShare;
 use crate::shares::wrapped::{WrappedShare, WrappingKey};
@@ -45,9 +45,8 @@ impl NodeSeal {
     /// The newest known operator key record. The records of a sealed node may be older than the
     /// share files.
     pub fn operator_record(&self) -> Option<&OperatorKeyRecord> {
-        let applied = self.epochs.as_ref().map(|epochs| epochs.newest().number);
-        let newer = self.shares.last_key_value().filter(|(number, _)| Some(**number) > applied);
-        newer.map(|(_, stored)| &stored.plan.operator).or(self.operator.as_ref())
+        let newer = rules::newer_plan(self).and_then(|number| self.signed_operator(number));
+        newer.or(self.operator.as_ref())
     }
 
     /// The operator key record in the signed plan of the epoch `newest`. Returns `None` if the node
@@ -84,42 +83,15 @@ impl NodeSeal {
         self.shares.values().any(|stored| stored.plan.dealing.holder(member).is_some())
     }
 
-    /// Whether the records have a dealing after `requested` that omits `member`. A removed node
-    /// gets no share of an older dealing.
-    pub fn is_excluded(&self, member: RaftId, requested: EpochNumber) -> bool {
-        let newest = self.epochs.as_ref().map(ShareEpochs::newest);
-        newest.is_some_and(|newest| newest.number > requested && newest.holder(member).is_none())
-    }
-
     /// The dealings for which the node needs peer shares, newest first.
-    ///
-    /// While two dealings are active, a node needs both root keys. A peer may hold only one of the
-    /// keys, and two nodes replicate only after proving a common root key to each other.
     pub fn dealings_to_collect(&self) -> Vec<&ShareEpoch> {
-        let Secrets { own, opened, .. } = &self.secrets;
-        // A node without a root key takes no part in Raft and may have old records, so every
-        // dealing counts. An open node skips the dealings that the records have superseded.
-        let is_active = |number: EpochNumber| {
-            let records = self.epochs.as_ref().filter(|_| !opened.is_empty());
-            records.is_none_or(|it| number > it.newest().number || it.get(number).is_some())
-        };
-        let is_wanted = |dealing: &&ShareEpoch| {
-            let number = dealing.number;
-            own.contains_key(&number) && !opened.contains(&number) && is_active(number)
-        };
-        self.shares.values().rev().map(|stored| &stored.plan.dealing).filter(is_wanted).collect()
+        rules::dealings_to_collect(self).filter_map(|number| self.dealing(number)).collect()
     }
 
     /// The next share for the HSM or the KMS to unwrap. Returns `None` after an `operator seal`.
     pub fn next_share_to_unwrap(&self) -> Option<&WrappedShare> {
-        let locked = |share: &&WrappedShare| {
-            share.wrap.kind().is_automatic() && !self.secrets.own.contains_key(&share.epoch)
-        };
-        self.shares
-            .values()
-            .map(|stored| &stored.share)
-            .rfind(locked)
-            .filter(|_| !self.operator_sealed)
+        let number = rules::shares_to_unwrap(self).next().filter(|_| !self.operator_sealed)?;
+        Some(&self.shares.get(&number)?.share)
     }
 
     /// The next share to rewrap because its seal is not `seal`. Returns `None` unless the node is
@@ -233,20 +205,5 @@ impl NodeSeal {
                 SealKind::Kms => "waiting for its KMS".to_owned(),
             },
         }
-    }
-
-    /// The lowest epoch whose root key the node may trust: the newest active and opened epoch that
-    /// was dealt after the theft of an open node, or 0.
-    ///
-    /// Older root keys must never be trusted again, even if the records list them as active. The
-    /// thief has the older key, and may have isolated this node and forged the records.
-    pub fn trusted_epoch_min(&self) -> EpochNumber {
-        for (&epoch, stored) in self.shares.iter().rev() {
-            let is_active = self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
-            if stored.after_theft && is_active && self.secrets.opened.contains(&epoch) {
-                return epoch;
-            }
-        }
-        EpochNumber(0)
     }
 }

@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 
 use conclave_crypto::Entropy;
 use conclave_crypto::secret::Key;
-use conclave_planted_bugs::Bug;
 
 use super::{NodeSeal, SealEffect, SealState, Secrets, StoreShareError};
 use crate::ids::EpochNumber;
+use crate::rules::{self, Custody};
 use crate::shares::epoch::HolderSecrets;
 use crate::shares::epochs::{DealingState, ShareEpochs};
 use crate::shares::stored::{Plan, STORED_SHARE_LEN_MAX, StoredShare};
@@ -97,46 +97,31 @@ impl NodeSeal {
     /// Handles a share-epoch record that was just applied, or was read at startup.
     pub fn on_epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<SealEffect> {
         let mut effects = Vec::new();
-        // A node that has stopped being a holder wipes its keys. A node that was no holder before
-        // keeps its keys: the operator key may have opened a node that is about to become a holder.
-        let was_holder = self.epochs.as_ref().is_some_and(|known| known.is_holder(self.me));
-        if was_holder && !epochs.is_holder(self.me) && self.state() != SealState::Sealed {
+        if rules::has_lost_its_share(self.epochs.as_ref(), &epochs, self.me)
+            && self.state() != SealState::Sealed
+        {
             self.wipe();
             effects.push(SealEffect::DropKeyring);
         }
-
-        let (complete, newest) = (epochs.complete.number, epochs.newest().number);
-        let is_own = |number: EpochNumber| {
-            epochs.get(number).is_some_and(|epoch| epoch.holder(self.me).is_some())
-        };
-        // A share is obsolete unless the node is a holder in the active dealing. A share with a
-        // number above `newest` stays, because the plan may still be committed.
-        let is_obsolete = |number: &EpochNumber| {
-            *number <= newest && !is_own(*number) && !Bug::OldShareAccepted.is_active()
-        };
-        // Keep obsolete files while the node lacks its share of the complete dealing.
-        let is_safe =
-            self.shares.contains_key(&complete) || epochs.complete.holder(self.me).is_none();
-        let gone = self.shares.extract_if(.., |number, _| is_obsolete(number) && is_safe);
-        effects.extend(gone.map(|(epoch, _)| SealEffect::DeleteShare { epoch }));
+        self.epochs = Some(epochs.clone());
+        let me = self.me;
+        let is_obsolete = |number: &EpochNumber| rules::is_share_obsolete(&epochs, me, *number);
+        if rules::may_delete_obsolete_shares(self) {
+            let gone = self.shares.extract_if(.., |number, _| is_obsolete(number));
+            effects.extend(gone.map(|(epoch, _)| SealEffect::DeleteShare { epoch }));
+        }
         self.secrets.wipe_epochs(is_obsolete);
-        self.epochs = Some(epochs);
         effects.extend(self.advance());
         effects
     }
 
     /// Deletes the shares of plans that can no longer be committed. A compromised member may have
-    /// dealt the plans. The last shares of a node stay on disk, because the files hold the disk
-    /// key.
+    /// dealt the plans.
     pub fn drop_abandoned_shares(&mut self, state: &DealingState) -> Vec<SealEffect> {
-        let mut abandoned = BTreeSet::new();
-        for (&number, stored) in &self.shares {
-            if state.is_abandoned(number, stored) {
-                abandoned.insert(number);
-            }
-        }
+        let abandoned = self.share_files().filter(|file| rules::is_abandoned(state, file));
+        let abandoned: BTreeSet<EpochNumber> = abandoned.map(|file| file.number).collect();
         self.secrets.wipe_epochs(|number| abandoned.contains(number));
-        if abandoned.len() == self.shares.len() {
+        if !rules::may_delete_abandoned_shares(self, state) {
             return Vec::new();
         }
         self.shares.retain(|number, _| !abandoned.contains(number));

@@ -17,15 +17,50 @@ use prost::Message;
 
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::shares::epoch::{ShareEpoch, ShareEpochError};
-use crate::shares::stored::StoredShare;
+
+/// What the [rules](crate::rules) know of a dealing. Their model has dealings without keys.
+pub trait DealingFacts {
+    /// The share epoch.
+    fn number(&self) -> EpochNumber;
+    /// The number of shares that reconstruct the root key.
+    fn threshold(&self) -> usize;
+    /// The members that get a share.
+    fn holder_ids(&self) -> impl Iterator<Item = RaftId>;
+    /// Whether `member` gets a share.
+    fn has_holder(&self, member: RaftId) -> bool;
+    /// Whether `member` has reported its share as stored.
+    fn has_acknowledged(&self, member: RaftId) -> bool;
+}
+
+impl DealingFacts for ShareEpoch {
+    fn number(&self) -> EpochNumber {
+        self.number
+    }
+
+    fn threshold(&self) -> usize {
+        self.threshold.into()
+    }
+
+    fn holder_ids(&self) -> impl Iterator<Item = RaftId> {
+        self.holders.iter().map(|holder| holder.raft_id)
+    }
+
+    fn has_holder(&self, member: RaftId) -> bool {
+        self.holder(member).is_some()
+    }
+
+    fn has_acknowledged(&self, member: RaftId) -> bool {
+        self.holder(member).is_some_and(|holder| holder.acknowledged.is_some())
+    }
+}
 
 /// The validated share-epoch record.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShareEpochs {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ShareEpochs<D = ShareEpoch> {
     /// The last dealing that all holders acknowledged.
-    pub complete: ShareEpoch,
+    pub complete: D,
     /// A later dealing that still lacks acknowledgements.
-    pub pending: Option<ShareEpoch>,
+    pub pending: Option<D>,
     /// Whether the domain key, which encrypts the records, must be rotated as soon as no dealing is
     /// pending. A removed node, former operators or a thief with enough old shares may know the
     /// key.
@@ -34,9 +69,9 @@ pub struct ShareEpochs {
 
 /// The state of all dealings at a log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DealingState {
+pub struct DealingState<D = ShareEpoch> {
     /// The active dealings.
-    pub epochs: ShareEpochs,
+    pub epochs: ShareEpochs<D>,
     /// The last reserved epoch number. Uncommitted dealings with any other number can never be
     /// committed.
     pub last_dealt: EpochNumber,
@@ -44,13 +79,30 @@ pub struct DealingState {
     pub log_index: u64,
 }
 
-impl DealingState {
-    /// Whether the dealing of `stored` can never be committed, because the dealing is uncommitted
-    /// and its number is not the reserved number. A freshly started node may not have applied the
-    /// reservation yet, so the state must have reached the log index at which the share arrived.
-    pub(crate) fn is_abandoned(&self, number: EpochNumber, stored: &StoredShare) -> bool {
-        let is_newer = number > self.epochs.newest().number;
-        is_newer && number != self.last_dealt && stored.log_index <= self.log_index
+impl<D: DealingFacts> ShareEpochs<D> {
+    /// The pending dealing if any, otherwise the complete dealing.
+    pub fn newest(&self) -> &D {
+        self.pending.as_ref().unwrap_or(&self.complete)
+    }
+
+    /// The active dealings, oldest first.
+    pub fn active(&self) -> impl Iterator<Item = &D> {
+        std::iter::once(&self.complete).chain(&self.pending)
+    }
+
+    /// The active dealing with `number`, if any.
+    pub fn get(&self, number: EpochNumber) -> Option<&D> {
+        self.active().find(|epoch| epoch.number() == number)
+    }
+
+    /// Whether `member` holds a share of an active dealing.
+    pub fn is_holder(&self, member: RaftId) -> bool {
+        self.active().any(|epoch| epoch.has_holder(member))
+    }
+
+    /// Whether the dealing `number` will never be active again.
+    pub fn has_ended(&self, number: EpochNumber) -> bool {
+        number < self.newest().number() && self.get(number).is_none()
     }
 }
 
@@ -58,26 +110,6 @@ impl ShareEpochs {
     /// The stored record, as this checked type.
     pub const RECORD: public::PublicRecord<Self> =
         public::SHARE_EPOCH.parsed_by(|blob| Self::parse(blob).ok());
-
-    /// The pending dealing if any, otherwise the complete dealing.
-    pub fn newest(&self) -> &ShareEpoch {
-        self.pending.as_ref().unwrap_or(&self.complete)
-    }
-
-    /// The active dealings, oldest first.
-    pub fn active(&self) -> impl Iterator<Item = &ShareEpoch> {
-        std::iter::once(&self.complete).chain(&self.pending)
-    }
-
-    /// The active dealing with `number`, if any.
-    pub fn get(&self, number: EpochNumber) -> Option<&ShareEpoch> {
-        self.active().find(|epoch| epoch.number == number)
-    }
-
-    /// Whether `member` holds a share of an active dealing.
-    pub fn is_holder(&self, member: RaftId) -> bool {
-        self.active().any(|epoch| epoch.holder(member).is_some())
-    }
 
     /// The active dealing with the root key `root`, if any.
     pub fn find_by_root(&self, domain: DomainId, root: &Key) -> Option<&ShareEpoch> {

@@ -120,12 +120,16 @@ fn after_a_theft_older_root_keys_do_not_count_once_the_new_one_came() {
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [stored]);
     node.on_epochs_changed(fixture.epochs());
     assert!(node.adopt_root(EpochNumber(2), &dealing.root));
-    assert_eq!(node.trusted_epoch_min(), EpochNumber(0), "the removal may still fail");
+    assert_eq!(
+        conclave_seal::rules::trusted_epoch_min(&node),
+        EpochNumber(0),
+        "the removal may still fail"
+    );
     // The old root key stays active. No honest node writes this state after a theft.
     commit(&mut fixture, &dealing, 1..=2);
     node.on_epochs_changed(fixture.epochs());
     assert!(fixture.epochs().pending.is_some());
-    assert_eq!(node.trusted_epoch_min(), EpochNumber(2));
+    assert_eq!(conclave_seal::rules::trusted_epoch_min(&node), EpochNumber(2));
 }
 
 /// Plans a dealing with the initial keyring. The domain keys never change in these tests.

@@ -16,7 +16,7 @@ use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::Member;
 use conclave_proto::v1::SealedCause;
 use conclave_seal::keyring::KeyringError;
-use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs};
+use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs, rules};
 use conclave_store::ReadError;
 
 use crate::hosted::HostedDomain;
@@ -105,7 +105,7 @@ impl HostedDomain {
         let seal = self.seal();
         if seal.state() != SealState::Open
             || self.unseal_disabled.is_some()
-            || epoch < seal.trusted_epoch_min()
+            || epoch < rules::trusted_epoch_min(&*seal)
         {
             return;
         }
@@ -128,9 +128,7 @@ impl HostedDomain {
         }
         let is_new = self.credentials.insert(epoch, root);
         // `retain` never removes the last root key, so an obsolete key may have survived until now.
-        if let Ok(Some(epochs)) = self.share_epochs() {
-            self.drop_old_roots(&epochs, &seal);
-        }
+        self.drop_old_roots(&seal);
         if is_new {
             // Existing connections lack the proof for the new key.
             self.replica.reconnect();
@@ -164,16 +162,13 @@ impl HostedDomain {
     pub(crate) fn next_keyring(&self) -> Result<Option<Keyring>, KeyringError> {
         let present = self.with_keyring(|keyring| keyring.map(Keyring::root_epoch));
         let roots = self.credentials.roots();
-        let mut newer = roots.newest_first().filter(|(epoch, _)| Some(*epoch) > present).peekable();
-        if newer.peek().is_none() {
+        if roots.newest_first().all(|(epoch, _)| Some(epoch) <= present) {
             return Ok(None);
         }
-        let epochs = self.share_epochs()?;
-        let is_valid = |epoch| epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
-        match newer.find(|(epoch, _)| is_valid(*epoch)) {
-            Some((_, root)) => self.decrypt_keyring(root).map(Some),
-            None => Ok(None),
-        }
+        let Some(epochs) = self.share_epochs()? else { return Ok(None) };
+        let next = rules::root_to_serve(&epochs, |epoch| roots.contains(epoch));
+        let root = next.filter(|next| Some(*next) > present).and_then(|next| roots.get(next));
+        root.map(|root| self.decrypt_keyring(root)).transpose()
     }
 
     pub(crate) fn holds_root(&self) -> bool {
@@ -218,15 +213,9 @@ impl HostedDomain {
         Ok(())
     }
 
-    /// Wipes the root keys of obsolete dealings. A root key newer than the records may come from a
-    /// stolen member, so such a key stays only with its share. A new node has no share yet, and is
-    /// exempt.
-    pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, seal: &NodeSeal) {
-        let (newest, since_theft) = (epochs.newest().number, seal.trusted_epoch_min());
-        let has_share =
-            |epoch| seal.stored_share(epoch).is_some() || seal.stored_epochs().is_empty();
-        let is_valid = |epoch| epoch > newest && has_share(epoch) || epochs.get(epoch).is_some();
-        self.credentials.retain(|epoch| epoch >= since_theft && is_valid(epoch));
+    /// Wipes the root keys of obsolete dealings.
+    pub(crate) fn drop_old_roots(&self, seal: &NodeSeal) {
+        self.credentials.retain(|epoch| rules::is_root_valid(seal, epoch));
     }
 
     /// Wipes the keyring and all decrypted records, and stops taking part in Raft.

@@ -143,8 +143,8 @@ fn follow_records(
     if epoch != observed.epoch
         && let Ok(Some(record)) = hosted.share_epochs()
     {
-        let effects = hosted.seal().on_epochs_changed(record.clone());
-        hosted.drop_old_roots(&record, &hosted.seal());
+        let effects = hosted.seal().on_epochs_changed(record);
+        hosted.drop_old_roots(&hosted.seal());
         let theft_ms = hosted.known_roster().map_or(observed.theft_ms, |it| Some(it?.theft_ms()));
         // After a theft or a recovery, reset the votes and log ends that the rollback detector has
         // recorded for the other nodes.

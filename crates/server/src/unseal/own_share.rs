@@ -21,7 +21,7 @@ use conclave_crypto::sharing::Share;
 use conclave_remote_kms::RemoteKms;
 use conclave_seal::{
     DealingState, EpochNumber, HolderSecrets, Keyring, NodeSeal, OperatorKeyRecord, Plan,
-    SealEffect, SealId, SealKind, SealState, StoredShare, WrappedShare,
+    SealEffect, SealId, SealKind, SealState, StoredShare, WrappedShare, rules,
 };
 use tracing::{debug, error, info, warn};
 
@@ -105,10 +105,8 @@ pub(crate) async fn store_own_share(
     kept.ok_or_else(|| unavailable("the root key has just changed"))
 }
 
-/// Refuses an epoch that the records have not reserved, and a dealer without a valid root key. A
-/// thief of the root key could otherwise plant a share with a very high epoch. With this check, the
-/// next dealing always has a higher epoch, and displaces a planted share. Returns the dealings, if
-/// the domain is initialized.
+/// Refuses an epoch that the records have not reserved, and a dealer without a valid root key.
+/// Returns the dealings, if the domain is initialized.
 fn check_dealer(
     hosted: &HostedDomain,
     number: EpochNumber,
@@ -116,7 +114,7 @@ fn check_dealer(
 ) -> Result<Option<DealingState>, RequestError> {
     let dealings = hosted.dealings()?;
     let is_possible = match &dealings {
-        Some(it) => number == it.last_dealt || it.epochs.get(number).is_some(),
+        Some(dealings) => rules::accepts_share(dealings, number),
         // The first dealing comes before all records.
         None => number == EpochNumber(1),
     };

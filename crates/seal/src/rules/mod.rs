@@ -1,0 +1,12 @@
+//! The decisions of rekeying and unsealing, without keys.
+//!
+//! The rules see only the numbers of dealings and the ids of their holders. So the server and an
+//! exhaustive model call the same functions. `docs/design/shares.md` has the invariants.
+
+mod custody;
+mod roots;
+mod shares;
+
+pub use self::custody::{Custody, ShareFacts};
+pub use self::roots::*;
+pub use self::shares::*;

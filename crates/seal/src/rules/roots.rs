@@ -1,0 +1,44 @@
+//! Which root keys a node holds, serves with, and accepts from its peers.
+
+use super::custody::Custody;
+use crate::ids::{EpochNumber, RaftId};
+use crate::shares::epochs::{DealingFacts, ShareEpochs};
+
+/// Whether `member` wipes all keys, because it has stopped being a holder. A node that was no holder
+/// before keeps its keys: it may be about to become one.
+pub fn has_lost_its_share<D: DealingFacts>(
+    before: Option<&ShareEpochs<D>>,
+    after: &ShareEpochs<D>,
+    member: RaftId,
+) -> bool {
+    before.is_some_and(|before| before.is_holder(member)) && !after.is_holder(member)
+}
+
+/// The lowest dealing whose root key the node may trust: the newest active and opened one that
+/// followed the theft of an open node, or 0.
+///
+/// Older root keys must never be trusted again, even if the records list them as active. The
+/// attacker has the older key, and may have isolated this node and forged the records.
+pub fn trusted_epoch_min(node: &impl Custody) -> EpochNumber {
+    let after_theft = node.share_files().filter(|file| file.after_theft).map(|file| file.number);
+    let trusted = after_theft.filter(|number| node.is_active(*number) && node.has_root(*number));
+    trusted.last().unwrap_or(EpochNumber(0))
+}
+
+/// Whether the node goes on using the root key `number` with its peers.
+///
+/// A root key that is newer than the records may come from a stolen member, so it stays only with
+/// its share. A new node has no share yet, and is exempt.
+pub fn is_root_valid(node: &impl Custody, number: EpochNumber) -> bool {
+    let has_share = node.has_share(number) || node.share_files().next().is_none();
+    let is_possible = node.is_active(number) || !node.has_ended(number) && has_share;
+    is_possible && number >= trusted_epoch_min(node)
+}
+
+/// The root key with which a node decrypts its keyring: the newest active one that it holds.
+pub fn root_to_serve<D: DealingFacts>(
+    records: &ShareEpochs<D>,
+    holds: impl Fn(EpochNumber) -> bool,
+) -> Option<EpochNumber> {
+    records.active().map(D::number).filter(|number| holds(*number)).last()
+}
