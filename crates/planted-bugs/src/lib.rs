@@ -81,8 +81,6 @@ pub enum Bug {
     AnyMajorityPromised,
     /// `operator prove` lets operators destroy other shares that may yet count.
     OtherSharesDismissed,
-    /// `operator recover` looks for root keys only in the newest share file.
-    OnlyPlanRecovered,
 }
 
 thread_local! {

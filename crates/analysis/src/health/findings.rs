@@ -174,6 +174,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "has too small a disk for audit.local_gib",
             "lower audit.local_gib on all nodes, or enlarge the disk",
         ),
+        FindingKind::RootKeyMissing => warning(
+            "nodes",
+            "lacks one of two root keys",
+            "if it needs operator shares, run `conclave operator unseal` at this node with that generation. If it needs node shares, start and unseal the other nodes, or run `conclave operator recover` at this node with the newest operator shares",
+        ),
         FindingKind::AuditHistoryPartial => warning(
             "nodes",
             "has a partial audit history, and answers no search and makes no backup",

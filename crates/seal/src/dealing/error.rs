@@ -15,7 +15,9 @@ pub enum DealingError {
     #[error("root key {number} is not after the newest one, {newest}; reserve a new number")]
     NumberUsed { number: EpochNumber, newest: EpochNumber },
     /// The keyring's domain keys or identity key differ from the records.
-    #[error("this node's keyring lags behind the records; retry in a moment")]
+    #[error(
+        "this node's keyring lags behind the records; retry in a moment, and see `conclave doctor` if that does not help"
+    )]
     StaleKeyring,
     /// Every new operator key adds an identity key, and the chain of identity keys is full.
     #[error("this domain has reached the limit of 255 operator keys; use a new domain")]
@@ -27,7 +29,7 @@ pub enum DealingError {
     OperatorsPending,
     /// Different operator shares were committed after the planned shares were generated.
     #[error(
-        "operator shares of generation {present} already exist; destroy the shares just created (generation {planned}), and run `conclave operator deal` again"
+        "operator shares of generation {present} already exist, so those of generation {planned} cannot follow; find the valid set with `conclave operator prove`, and run `conclave operator deal` with it"
     )]
     OperatorsChanged { planned: OperatorGeneration, present: OperatorGeneration },
     #[error(

@@ -23,9 +23,8 @@
 //! - The share of an older dealing stays until a newer dealing is complete, *and* the node has its
 //!   new share or is not a holder.
 //!
-//! The records of a sealed node may be old, so a sealed node collects shares for every dealing on
-//! its disk. An open node collects shares for the active dealings and for later dealings: once a
-//! dealing is committed, a node without the new root key is locked out of Raft.
+//! A node collects shares for the active dealings and for later ones, because its records may be
+//! old. Once a dealing is complete, a node without its root key closes.
 
 mod errors;
 mod queries;
@@ -83,6 +82,8 @@ pub enum SealEffect {
     Opened { epoch: EpochNumber, root: Key },
     /// Drop the keyring, because the node is no longer a member.
     DropKeyring,
+    /// Drop the keyring and the root keys, which have ended. The node opens again with a newer key.
+    Close,
 }
 
 /// The seal state of a node in a domain.

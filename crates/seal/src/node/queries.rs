@@ -12,9 +12,9 @@ use conclave_crypto::sharing::Share;
 use conclave_proto::v1::SealedCause;
 
 use super::{NodeSeal, SealState};
-use crate::ids::{EpochNumber, RaftId};
+use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
 use crate::operator::OperatorKeyRecord;
-use crate::rules;
+use crate::rules::{self, Custody};
 use crate::shares::epoch::ShareEpoch;
 use crate::shares::seal_kind::{SealId, SealKind};
 use crate::shares::stored::StoredShare;
@@ -172,19 +172,40 @@ impl NodeSeal {
         }
     }
 
-    /// The reason why the node is not open, for the status output. Empty for an open node.
-    pub fn wait_reason(&self) -> String {
-        match (self.state(), self.shares.values().next_back()) {
-            (SealState::Open, _) => String::new(),
-            (SealState::ShareReady, _) => {
-                let progress = |dealing: &ShareEpoch| {
-                    let others =
-                        self.secrets.collected.get(&dealing.number).map_or(0, BTreeMap::len);
-                    let (threshold, number) = (dealing.threshold, dealing.number);
-                    format!("has {} of {threshold} node shares of root key {number}", others + 1)
-                };
-                self.dealings_to_collect().into_iter().map(progress).collect::<Vec<_>>().join(", ")
+    /// What the node lacks to get the root key `number`, if it has a share of that key.
+    pub fn describe_missing_root(&self, number: EpochNumber) -> Option<String> {
+        let stored = self.shares.get(&number);
+        let stored = stored.filter(|_| !self.has_root(number) && !self.has_ended(number))?;
+        if self.secrets.own.contains_key(&number) {
+            let have = self.secrets.collected.get(&number).map_or(0, BTreeMap::len) + 1;
+            let threshold = stored.plan.dealing.threshold;
+            return Some(format!("has {have} of {threshold} node shares of root key {number}"));
+        }
+        let lacks = match stored.share.wrap {
+            WrappingKey::Operator(generation) => {
+                format!("the operator shares of generation {generation}")
             }
+            WrappingKey::Pkcs11 => "its HSM".to_owned(),
+            WrappingKey::Kms(_) => "its KMS".to_owned(),
+        };
+        Some(format!("needs {lacks} for root key {number}"))
+    }
+
+    /// Whether the node has a share for operator shares other than the first ones.
+    fn has_later_operators(&self) -> bool {
+        self.shares.values().any(|stored| match stored.share.wrap {
+            WrappingKey::Operator(generation) => generation > OperatorGeneration(1),
+            WrappingKey::Pkcs11 | WrappingKey::Kms(_) => false,
+        })
+    }
+
+    /// The reason why the node is not open, for the status output. For an open node, the root keys
+    /// that it lacks.
+    pub fn wait_reason(&self) -> String {
+        let missing = self.shares.keys().rev().filter_map(|it| self.describe_missing_root(*it));
+        let missing = missing.collect::<Vec<_>>().join(", ");
+        match (self.state(), self.shares.values().next_back()) {
+            (SealState::Open | SealState::ShareReady, _) => missing,
             (SealState::Sealed, None) => match &self.epochs {
                 None => "waiting for the domain's records".to_owned(),
                 Some(epochs) if !epochs.is_holder(self.me) => {
@@ -200,6 +221,9 @@ impl NodeSeal {
                 "sealed by an operator: restart the node, or enter operator shares".to_owned()
             }
             (SealState::Sealed, Some(stored)) => match stored.share.wrap.kind() {
+                SealKind::Operator if self.has_later_operators() && !missing.is_empty() => {
+                    format!("waiting for operator shares: {missing}")
+                }
                 SealKind::Operator => "waiting for operator shares".to_owned(),
                 SealKind::Pkcs11 => "waiting for its HSM".to_owned(),
                 SealKind::Kms => "waiting for its KMS".to_owned(),

@@ -111,6 +111,11 @@ impl NodeSeal {
             effects.extend(gone.map(|(epoch, _)| SealEffect::DeleteShare { epoch }));
         }
         self.secrets.wipe_epochs(is_obsolete);
+        if rules::must_close(self) {
+            self.secrets.opened.clear();
+            effects.push(SealEffect::Close);
+        }
+        self.secrets.opened.retain(|number| !epochs.has_ended(*number));
         effects.extend(self.advance());
         effects
     }
@@ -125,7 +130,11 @@ impl NodeSeal {
             return Vec::new();
         }
         self.shares.retain(|number, _| !abandoned.contains(number));
-        abandoned.into_iter().map(|epoch| SealEffect::DeleteShare { epoch }).collect()
+        let was_open = self.state() == SealState::Open;
+        self.secrets.opened.retain(|number| !abandoned.contains(number));
+        let close = (was_open && self.state() != SealState::Open).then_some(SealEffect::Close);
+        let deletions = abandoned.into_iter().map(|epoch| SealEffect::DeleteShare { epoch });
+        close.into_iter().chain(deletions).collect()
     }
 
     /// Replaces a stored share with a copy that is wrapped by a different seal. `plan` is newly

@@ -21,6 +21,7 @@ use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
 use crate::labels;
 use crate::operator::OperatorKey;
 use crate::operator::pool::PoolProgress;
+use crate::rules::Custody;
 use crate::shares::stored::StoredShare;
 use crate::shares::wrapped::{UnwrapError, WrappingKey};
 
@@ -122,12 +123,12 @@ impl NodeSeal {
     }
 
     /// Opens `epoch` with a root key from elsewhere, and derives this node's share if one is stored.
-    /// Returns `false` if `root` contradicts the known dealing. Without a known dealing of `epoch`,
-    /// accepts any key, so the caller must authenticate `root`.
+    /// Returns `false` if `root` has ended, or contradicts the known dealing. Without a known dealing
+    /// of `epoch`, accepts any key, so the caller must authenticate `root`.
     pub fn adopt_root(&mut self, epoch: EpochNumber, root: &Key) -> bool {
         let records = self.epochs.as_ref().and_then(|epochs| epochs.get(epoch));
         let dealing = self.dealing(epoch).or(records);
-        if !dealing.is_none_or(|dealing| dealing.is_root(self.domain, root)) {
+        if self.has_ended(epoch) || dealing.is_some_and(|it| !it.is_root(self.domain, root)) {
             return false;
         }
         if let Some(stored) = self.shares.get(&epoch)

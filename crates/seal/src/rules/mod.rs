@@ -4,9 +4,11 @@
 //! exhaustive model call the same functions. `docs/design/shares.md` has the invariants.
 
 mod custody;
+mod operators;
 mod roots;
 mod shares;
 
 pub use self::custody::{Custody, ShareFacts};
+pub use self::operators::*;
 pub use self::roots::*;
 pub use self::shares::*;

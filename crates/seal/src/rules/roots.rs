@@ -1,5 +1,7 @@
 //! Which root keys a node holds, serves with, and accepts from its peers.
 
+use conclave_planted_bugs::Bug;
+
 use super::custody::Custody;
 use crate::ids::{EpochNumber, RaftId};
 use crate::shares::epochs::{DealingFacts, ShareEpochs};
@@ -12,6 +14,23 @@ pub fn has_lost_its_share<D: DealingFacts>(
     member: RaftId,
 ) -> bool {
     before.is_some_and(|before| before.is_holder(member)) && !after.is_holder(member)
+}
+
+/// Whether the node closes, because its root key has ended and it holds no active one. It then opens
+/// as after a restart.
+///
+/// Nodes that all lack the next root key could otherwise serve each other with the ended one. Their
+/// shares of that key are deleted, so the operators would rely on shares that open nothing.
+pub fn must_close(node: &impl Custody) -> bool {
+    node.roots().any(|root| node.has_ended(root))
+        && !node.roots().any(|root| node.is_active(root))
+        && !Bug::EndedRootKept.is_active()
+}
+
+/// Whether a node that has committed the audit entry of its opening may serve with the root key
+/// `number`. The entries before that one may have ended the key.
+pub fn may_serve<D: DealingFacts>(records: &ShareEpochs<D>, number: EpochNumber) -> bool {
+    records.get(number).is_some() || Bug::EndedRootKept.is_active()
 }
 
 /// The lowest dealing whose root key the node may trust: the newest active and opened one that

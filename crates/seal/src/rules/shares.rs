@@ -64,10 +64,9 @@ pub fn newer_plan(node: &impl Custody) -> Option<EpochNumber> {
 /// While two dealings are active, a node needs both root keys. A peer may hold only one of them, and
 /// two nodes replicate only after proving a common root key to each other.
 pub fn dealings_to_collect(node: &impl Custody) -> impl Iterator<Item = EpochNumber> {
-    let is_open = node.roots().next().is_some();
     let unwrapped = node.share_files().rev().filter(|file| file.is_unwrapped);
     let numbers = unwrapped.map(|file| file.number);
-    numbers.filter(move |number| !node.has_root(*number) && !(is_open && node.has_ended(*number)))
+    numbers.filter(move |number| !node.has_root(*number) && !node.has_ended(*number))
 }
 
 /// Whether the node gives its share of the dealing `number` to a `requester` that has proved its

@@ -65,7 +65,7 @@ fn a_single_node_opens_with_its_operators_alone() {
     assert!(root.ct_eq(fixture.init.keyring.root()));
 }
 
-/// An open node stays open, has the new share immediately, and collects the new root key. A removed
+/// An open node has the new share immediately, collects the new root key, and stays open. A removed
 /// node drops the keyring and deletes the share.
 #[test]
 fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_not() {
@@ -84,16 +84,16 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     assert!(has_stored(1) && !has_stored(2));
     let effects = store(&mut node, (&name(1), own), plan).unwrap();
     assert!(matches!(effects.as_slice(), [SealEffect::PersistShare { epoch, .. }] if epoch.0 == 2));
-    commit(&mut fixture, &three, 1..=3);
-    let effects = node.on_epochs_changed(fixture.epochs());
-    assert!(matches!(effects.as_slice(), [SealEffect::DeleteShare { epoch, .. }] if epoch.0 == 1));
-    assert_eq!(node.state(), SealState::Open);
     assert_eq!(node.own_share(EpochNumber(2)).unwrap().x, 1);
     assert_eq!(node.dealings_to_collect()[0].threshold, 2);
     let share = three.epoch.derive_share(DOMAIN, &three.root, RaftId(3)).unwrap();
     let effects = node.on_share_received(RaftId(3), EpochNumber(2), share).unwrap();
     let [SealEffect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
     assert!(root.ct_eq(&three.root));
+    commit(&mut fixture, &three, 1..=3);
+    let effects = node.on_epochs_changed(fixture.epochs());
+    assert!(matches!(effects.as_slice(), [SealEffect::DeleteShare { epoch, .. }] if epoch.0 == 1));
+    assert_eq!(node.state(), SealState::Open);
     assert!(node.dealings_to_collect().is_empty());
 
     let two = deal(&fixture, 3, 2..=3);

@@ -3,6 +3,7 @@
 use conclave_api::error::{RequestError, invalid};
 use conclave_proto::v1::{ProveShareRequest, ProveShareResponse};
 use conclave_seal::operator::share_proof::{self, ShareProofError};
+use conclave_seal::{OperatorKeyRecord, rules};
 use conclave_store::Revision;
 
 use crate::admin::procedure::{AdminProcedure, StepError};
@@ -42,7 +43,15 @@ pub(crate) async fn prove_share(
             Ok(revision) => {
                 let age_ms_max = millis(node.config.restart_readiness.proof_age_max);
                 let valid_until_ms = proof.signed_ms.saturating_add(age_ms_max);
-                return Ok((ProveShareResponse { share: proof.share, valid_until_ms }, revision));
+                let OperatorKeyRecord { generation, previous, .. } = inputs.operator;
+                let obsolete = rules::obsolete_generation_max(generation, previous.is_some());
+                let response = ProveShareResponse {
+                    share: proof.share,
+                    valid_until_ms,
+                    generation: generation.0,
+                    obsolete_generation_max: obsolete.map_or(0, |generation| generation.0),
+                };
+                return Ok((response, revision));
             }
             Err(StepError::Conflict) => {}
             Err(StepError::Failed(error)) => return Err(error),

@@ -16,6 +16,7 @@ use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::Member;
 use conclave_proto::v1::SealedCause;
 use conclave_seal::keyring::KeyringError;
+use conclave_seal::rules::Custody;
 use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs, rules};
 use conclave_store::ReadError;
 
@@ -103,7 +104,7 @@ impl HostedDomain {
     /// and takes part in Raft.
     pub(crate) fn install_root(&self, epoch: EpochNumber, root: Key) {
         let seal = self.seal();
-        if seal.state() != SealState::Open
+        if !seal.has_root(epoch)
             || self.unseal_disabled.is_some()
             || epoch < rules::trusted_epoch_min(&*seal)
         {
@@ -154,20 +155,20 @@ impl HostedDomain {
         }
     }
 
-    /// Decrypts the keyring with the newest valid root key, if the current keyring has an older
-    /// root key or is missing.
+    /// Decrypts the keyring with the newest active root key, unless the current keyring has that key.
+    /// If a pending dealing is superseded, that can be an older key.
     ///
     /// # Errors
     /// If a valid root key does not decrypt the records.
     pub(crate) fn next_keyring(&self) -> Result<Option<Keyring>, KeyringError> {
         let present = self.with_keyring(|keyring| keyring.map(Keyring::root_epoch));
         let roots = self.credentials.roots();
-        if roots.newest_first().all(|(epoch, _)| Some(epoch) <= present) {
+        if roots.newest_first().next().is_none_or(|(newest, _)| Some(newest) == present) {
             return Ok(None);
         }
         let Some(epochs) = self.share_epochs()? else { return Ok(None) };
         let next = rules::root_to_serve(&epochs, |epoch| roots.contains(epoch));
-        let root = next.filter(|next| Some(*next) > present).and_then(|next| roots.get(next));
+        let root = next.filter(|next| Some(*next) != present).and_then(|next| roots.get(next));
         root.map(|root| self.decrypt_keyring(root)).transpose()
     }
 
@@ -175,17 +176,16 @@ impl HostedDomain {
         !self.credentials.roots().is_empty()
     }
 
-    /// Installs the keyring, which opens the node. Returns false if the node was sealed meanwhile.
+    /// Installs the keyring, which opens the node. Returns false if the node was sealed meanwhile, or
+    /// the keyring's root key has ended.
     pub(crate) fn open(&self, keyring: Keyring) -> bool {
-        let seal = self.seal();
-        let may_open = seal.state() == SealState::Open && self.unseal_disabled.is_none();
+        let (seal, epoch) = (self.seal(), keyring.root_epoch());
+        let is_active = matches!(self.share_epochs(), Ok(Some(it)) if rules::may_serve(&it, epoch));
+        let may_open = is_active && seal.has_root(epoch) && self.unseal_disabled.is_none();
         if may_open {
             let mut held = self.keyring.write();
             self.credentials.set_identity_key(keyring.identity_key().duplicate());
-            // Two root keys may arrive concurrently and out of order.
-            if held.as_ref().is_none_or(|held| held.root_epoch() <= keyring.root_epoch()) {
-                *held = Some(keyring);
-            }
+            *held = Some(keyring);
             self.opened.send_replace(true);
         }
         drop(seal);

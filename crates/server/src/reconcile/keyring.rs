@@ -143,8 +143,13 @@ fn follow_records(
     if epoch != observed.epoch
         && let Ok(Some(record)) = hosted.share_epochs()
     {
-        let effects = hosted.seal().on_epochs_changed(record);
-        hosted.drop_old_roots(&hosted.seal());
+        // The lock is held until the effects are applied, so that `Close` wipes no newer root key.
+        let mut seal = hosted.seal();
+        let effects = seal.on_epochs_changed(record);
+        hosted.drop_old_roots(&seal);
+        let lost_its_share = effects.iter().any(|effect| matches!(effect, SealEffect::DropKeyring));
+        let applied = apply_effects(hosted, effects);
+        drop(seal);
         let theft_ms = hosted.known_roster().map_or(observed.theft_ms, |it| Some(it?.theft_ms()));
         // After a theft or a recovery, reset the votes and log ends that the rollback detector has
         // recorded for the other nodes.
@@ -152,8 +157,7 @@ fn follow_records(
             hosted.replica.forget_peer_positions();
         }
         observed.theft_ms = theft_ms;
-        let lost_its_share = effects.iter().any(|effect| matches!(effect, SealEffect::DropKeyring));
-        apply_effects(hosted, effects)?;
+        applied?;
         observed.epoch = epoch;
         hosted.shares_changed.notify_one();
         if lost_its_share {
@@ -166,8 +170,8 @@ fn follow_records(
         }
     }
     if is_other_dealing && let Ok(Some(dealings)) = hosted.dealings() {
-        let effects = hosted.seal().drop_abandoned_shares(&dealings);
-        apply_effects(hosted, effects)?;
+        let mut seal = hosted.seal();
+        apply_effects(hosted, seal.drop_abandoned_shares(&dealings))?;
         observed.counter = counter;
     }
     hosted.seal().tick(hosted.replica.own_clock_ms());

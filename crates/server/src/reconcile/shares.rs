@@ -16,14 +16,16 @@
 //! A second loop handles the node's *seal*, which encrypts the share on disk: a key in an HSM or
 //! a KMS, or the operators' key.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::Member;
 use conclave_seal::members::recipients;
+use conclave_seal::rules::Custody;
 use conclave_seal::{DealingInputs, RaftId, ShareEpoch, dealing};
 use conclave_transport::call;
 use futures::future::join_all;
@@ -48,9 +50,12 @@ const KMS_PAUSE_MAX: Duration = Duration::from_secs(8);
 const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a node may serve without one of its root keys before that is a finding.
+const MISSING_ROOT_GRACE: Duration = Duration::from_secs(5);
 
 pub(super) async fn reconcile_shares(DomainHost { node, hosted }: DomainHost) {
     let mut round = 0_u32;
+    let mut had_all_roots = Instant::now();
     loop {
         tokio::select! {
             () = hosted.shares_changed.notified() => {}
@@ -59,6 +64,7 @@ pub(super) async fn reconcile_shares(DomainHost { node, hosted }: DomainHost) {
         if !hosted.seal().dealings_to_collect().is_empty() {
             request_shares(&node, &hosted).await;
         }
+        report_missing_roots(&node, &hosted, &mut had_all_roots);
         if !hosted.is_open() {
             continue;
         }
@@ -79,6 +85,22 @@ pub(super) async fn reconcile_shares(DomainHost { node, hosted }: DomainHost) {
         }
         round = round.wrapping_add(1);
     }
+}
+
+/// Reports the active root keys that this open node lacks, although it has their shares. Without the
+/// newest one, it delivers no share, and may lack the identity key of new operator shares.
+fn report_missing_roots(node: &Node, hosted: &HostedDomain, had_all: &mut Instant) {
+    let seal = hosted.seal();
+    let active = seal.records().filter(|_| hosted.is_open()).into_iter().flat_map(|it| it.active());
+    let describe =
+        |it: &ShareEpoch| Some((it.number.to_string(), seal.describe_missing_root(it.number)?));
+    let mut missing: BTreeMap<String, String> = active.filter_map(describe).collect();
+    if missing.is_empty() {
+        *had_all = Instant::now();
+    } else if had_all.elapsed() < MISSING_ROOT_GRACE {
+        missing.clear();
+    }
+    node.findings.replace_all(FindingKind::RootKeyMissing, missing);
 }
 
 /// Decrypts this node's share, encrypts the share again under a newly approved seal, and destroys

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_seal::SealEffect;
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::data_dir::error::DataDirError;
 use crate::hosted::HostedDomain;
@@ -35,6 +35,11 @@ pub(crate) fn apply_effects(
                 hosted.dir.delete_share(epoch.0)?;
             }
             SealEffect::DropKeyring => hosted.drop_keyring(),
+            SealEffect::Close => {
+                warn!("this node's root key has ended, and the node lacks the next one: closing");
+                hosted.drop_keyring();
+                hosted.set_detail("");
+            }
             SealEffect::Opened { epoch, root } => {
                 // Use a task, because the caller may hold the lock on the seal.
                 let hosted = Arc::clone(hosted);

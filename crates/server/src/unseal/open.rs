@@ -17,7 +17,7 @@ use crate::hosted::HostedDomain;
 /// How often a node with a root key checks for the matching records.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Opens the node when a root key arrives, and switches the keyring to each newer root key.
+/// Opens the node when a root key arrives, and keeps the keyring on the newest active root key.
 pub(crate) async fn run_opener(hosted: Arc<HostedDomain>) {
     let mut failed = String::new();
     loop {
@@ -44,7 +44,7 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
     let epoch = keyring.root_epoch();
     if hosted.is_open() {
         hosted.open(keyring);
-        info!(%epoch, "switched to a newer root key");
+        info!(%epoch, "switched to another root key");
         return Ok(());
     }
     // A fenced node cannot commit its audit entry, and reports the fence instead.

@@ -22,7 +22,7 @@ use serde_json::json;
 
 use super::aftermath::{AFTER_NEW_SHARES, AFTER_THEFT, ENDED_CREDENTIALS};
 use super::approvals::{self, ApprovalArgs};
-use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
+use super::shares::{NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{app::App, error::CliError, start_codes::StartCodes, values::ShareScheme};
 
 #[derive(Debug, Args)]
@@ -79,10 +79,10 @@ pub(crate) async fn run(
         Ok(dealt) => dealt,
         Err(error) => {
             app.print_note(&format!(
-                "Keep the old operator shares and the shares in {dir}: either set may be valid. A new set is valid only if \
-                 `conclave status` succeeds with CONCLAVE_DOMAIN_ID set to the id in the file {DOMAIN_ID_FILE} beside this set. \
-                 Otherwise run the command again with the old shares and another directory. Destroy no set until a new set \
-                 passes this check; an error message proves nothing."
+                "Keep the old operator shares and the shares in {dir}: either set may be valid, and an error message proves nothing. \
+                 Unseal each sealed node with the generation that it names, and run `conclave operator prove` with a new share. \
+                 If that is refused, run this command again with the old shares and another directory. \
+                 Destroy no set until `conclave operator prove` says that no node needs it."
             ));
             if new_audit_key {
                 app.print_note("The audit key is unknown too. To get a new one, run the command again with the valid set.");
@@ -128,7 +128,7 @@ pub(crate) async fn run(
             }
             None => writeln!(
                 out,
-                "The old operator shares still unseal {}, until the new node shares arrive; see `conclave status`",
+                "The old operator shares still unseal {}, until the new node shares arrive. Keep them until `conclave operator prove` says that no node needs them",
                 dealt.missing.join(", ")
             )?,
         }

@@ -31,14 +31,37 @@ pub(super) async fn run(app: &App, share_files: &[PathBuf]) -> Result<(), CliErr
         if let Some(file) = file.filter(|_| reply.is_err()) {
             app.print_warning(&format!("{} is not proved", file.display()));
         }
-        let ProveShareResponse { share, valid_until_ms } = reply?.value;
-        proved.push((share, utc(valid_until_ms)));
+        proved.push(reply?.value);
     }
-    let json = proved.iter().map(|(share, until)| json!({ "share": share, "valid_until": until }));
+    let json = proved.iter().map(|it| {
+        json!({
+            "share": it.share,
+            "valid_until": utc(it.valid_until_ms),
+            "generation": (it.generation != 0).then_some(it.generation),
+            "obsolete_generation_max": it.obsolete_generation_max,
+        })
+    });
     app.show(&json!({ "proved": json.collect::<Vec<_>>() }), |out| {
-        for (share, until) in &proved {
+        for ProveShareResponse { share, valid_until_ms, .. } in &proved {
+            let until = utc(*valid_until_ms);
             writeln!(out, "Operator share {share} is proved. Prove it again before {until}.")?;
         }
-        Ok(())
+        match proved.last().and_then(describe_other_sets) {
+            Some(advice) => writeln!(out, "{advice}"),
+            None => Ok(()),
+        }
+    })
+}
+
+/// What the proof means for other sets of shares. The first generation has replaced none.
+fn describe_other_sets(proof: &ProveShareResponse) -> Option<String> {
+    let generation = Some(proof.generation).filter(|generation| *generation > 1)?;
+    Some(match proof.obsolete_generation_max {
+        0 => format!(
+            "Generation {generation} is valid, but keep the earlier shares: a node still needs them. See `conclave status`."
+        ),
+        obsolete => format!(
+            "Generation {generation} is valid. No node needs another set of generation {obsolete} or earlier."
+        ),
     })
 }

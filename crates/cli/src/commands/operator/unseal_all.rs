@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use conclave_client::{Client, Endpoint};
 use conclave_proto::NodeState;
-use conclave_proto::v1::{StatusRequest, UnsealProgress};
+use conclave_proto::v1::{Finding, FindingKind, NodeStatus, StatusRequest, UnsealProgress};
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -94,7 +94,7 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the state of the node and a remark. An open node gets no shares.
+/// Returns the state of the node and a remark. An open node gets shares only if it lacks a root key.
 async fn unseal(
     client: &Client,
     start_codes: &StartCodes,
@@ -102,7 +102,9 @@ async fn unseal(
 ) -> Result<(String, String), CliError> {
     let status =
         client.only_open().with_retries(false).status(StatusRequest { local_only: true }).await;
-    if status.is_ok_and(|reply| reply.value.nodes.iter().any(|node| node.is_open())) {
+    let lacks_root = |it: &Finding| it.kind() == FindingKind::RootKeyMissing;
+    let needs_nothing = |node: &NodeStatus| node.is_open() && !node.findings.iter().any(lacks_root);
+    if status.is_ok_and(|reply| reply.value.nodes.iter().any(needs_nothing)) {
         return Ok(("open".to_owned(), "was open; no share was sent".to_owned()));
     }
     let start_key = start_codes.check(client).await?;

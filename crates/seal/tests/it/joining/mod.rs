@@ -397,7 +397,7 @@ impl Node {
             match effect {
                 SealEffect::PersistShare { epoch, bytes } => drop(self.disk.insert(epoch, bytes)),
                 SealEffect::DeleteShare { epoch, .. } => drop(self.disk.remove(&epoch)),
-                SealEffect::Opened { .. } | SealEffect::DropKeyring => {}
+                SealEffect::Opened { .. } | SealEffect::DropKeyring | SealEffect::Close => {}
             }
         }
     }
