@@ -36,6 +36,8 @@ pub enum DealingError {
         "only {have} members are ready for a new root key, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
     )]
     TooFew { have: usize, wanted: usize },
+    #[error("the new root key would lock out the node with Raft id {member}")]
+    Stranded { member: RaftId },
     #[error("no rotation of the root key waits for the node with Raft id {member}")]
     NotMissing { member: RaftId },
     /// A public key of a member or of the operators is a weak X25519 key.

@@ -51,6 +51,7 @@ use self::operators::replace_operator_key;
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::keyring::Keyring;
 use crate::operator::OperatorKeyRecord;
+use crate::rules;
 use crate::shares::delivery::Delivery;
 use crate::shares::epoch::ShareEpoch;
 use crate::shares::epochs::ShareEpochs;
@@ -208,7 +209,8 @@ impl Dealing {
     /// must end at once, so the dealing completes without the missing members.
     ///
     /// # Errors
-    /// [`DealingError::TooFew`] if the acknowledgements do not reach the threshold.
+    /// [`DealingError::TooFew`] if the acknowledgements do not reach the threshold, and
+    /// [`DealingError::Stranded`] if a missing member could never open again.
     pub fn writes(
         &self,
         acknowledged: &BTreeMap<RaftId, SealKind>,
@@ -221,6 +223,10 @@ impl Dealing {
         let (have, wanted) = (epoch.acknowledged_count(), usize::from(epoch.threshold));
         if have < wanted {
             return Err(DealingError::TooFew { have, wanted });
+        }
+        let stranded = rules::stranded_members(&self.records.epochs, &epoch).next();
+        if let Some(member) = stranded.filter(|_| !after_theft) {
+            return Err(DealingError::Stranded { member });
         }
         let mut inputs = self.records.clone();
         // Request a new domain key if an outsider may know the current key: the thief of a node, a

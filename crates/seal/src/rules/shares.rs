@@ -25,12 +25,15 @@ pub fn is_share_obsolete<D: DealingFacts>(
     number <= records.newest().number() && !is_own && !Bug::OldShareAccepted.is_active()
 }
 
-/// Whether the node deletes its obsolete share files, which stay while it lacks its share of the
-/// complete dealing.
+/// Whether the node deletes its obsolete share files. They stay while the node lacks its share of the
+/// complete dealing, and while it is a member that has no other share.
 pub fn may_delete_obsolete_shares(node: &impl Custody) -> bool {
-    node.records().is_some_and(|ShareEpochs { complete, .. }| {
-        node.has_share(complete.number()) || !complete.has_holder(node.me())
-    })
+    let (Some(records), me) = (node.records(), node.me()) else { return false };
+    let lacks_complete =
+        records.complete.has_holder(me) && !node.has_share(records.complete.number());
+    let has_other = node.share_files().any(|file| !is_share_obsolete(records, me, file.number));
+    let keeps_last = records.is_holder(me) && !has_other && !Bug::LastShareDeleted.is_active();
+    !lacks_complete && !keeps_last
 }
 
 /// Whether the dealing of `file` can never be committed, because a later number is reserved. A node

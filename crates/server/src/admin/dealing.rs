@@ -26,7 +26,7 @@ use conclave_seal::Roster;
 use conclave_seal::dealing::{self, DealingError, DealingParams, NewOperators};
 use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
-use conclave_seal::{Dealing, DealingInputs, EpochNumber, Plan, RaftId, SealKind};
+use conclave_seal::{Dealing, DealingInputs, EpochNumber, Plan, RaftId, SealKind, rules};
 use conclave_store::{GuardDigest, Kind, RecordId, View, Write, public};
 use conclave_transport::call;
 use futures::future::join_all;
@@ -71,8 +71,7 @@ pub(crate) struct DealingChange {
     /// Set for the removal of a stolen node. Only processes that an operator has authenticated get
     /// a share. A member without an acknowledgement gets no second delivery, and must be replaced.
     pub(crate) theft: Option<TheftDealing>,
-    /// Whether the commit completes the procedure. A node that removes itself can write no later
-    /// audit entry.
+    /// Whether the commit completes the procedure.
     pub(crate) is_last_step: bool,
 }
 
@@ -165,6 +164,11 @@ impl AdminProcedure<'_> {
         let (hosted, theft) = (self.hosted, change.theft.as_ref());
         let names: Vec<&str> =
             change.members.share_holders().iter().map(|member| member.name.as_str()).collect();
+        let recipient_ids = change.members.share_holders().iter().map(|it| RaftId(it.raft_id));
+        if !rules::may_deal(hosted.raft_id(), recipient_ids) {
+            let reason = "this node would get no share of the new root key, and so must not generate it; run the command at another member";
+            return Err(unavailable(reason).into());
+        }
         let (mut inputs, mut guards) = dealing_inputs(hosted)?;
         if inputs.epochs.newest().number != change.replaces {
             return Err(unavailable("another new root key came first; retry").into());
@@ -208,7 +212,7 @@ impl AdminProcedure<'_> {
         let acknowledged = self.deliver_shares(&dealt, change).await?;
         let mut writes = dealt
             .writes(&acknowledged, theft.is_some())
-            .map_err(|error| unavailable(error.to_string()))?;
+            .map_err(|error| explain_refused_commit(&error, &change.members))?;
         let missing = names.len() - acknowledged.len();
         let mut parameters = vec![
             Step::Commit.to_parameter(),
@@ -331,28 +335,20 @@ impl AdminProcedure<'_> {
     /// needs no shares from other nodes.
     ///
     /// # Errors
-    /// If this node stays a member and has not applied the commit. The caller would report success
-    /// from stale records.
+    /// If this node has not applied the commit. The caller would report success from stale records.
     pub(crate) async fn adopt_root(&self, dealt: &Dealing, index: u64) -> Result<(), RequestError> {
         let hosted = self.hosted;
         let deadline = Instant::now() + STEP_TIMEOUT;
         if hosted.replica.wait_applied(index, deadline).await.is_err() {
-            // A node that removes itself may never get the entry.
-            return match dealt.epoch.holder(hosted.raft_id()) {
-                None => Ok(()),
-                Some(_) => Err(outcome_unknown(
-                    "the new root key is committed, but this node lags; check `conclave status`",
-                )),
-            };
+            return Err(outcome_unknown(
+                "the new root key is committed, but this node lags; check `conclave status`",
+            ));
         }
-        let is_member = hosted.share_epochs()?.is_some_and(|epochs| {
+        let is_holder = hosted.share_epochs()?.is_some_and(|epochs| {
             epochs.get(dealt.epoch.number).is_some_and(|e| e.holder(hosted.raft_id()).is_some())
         });
-        if is_member {
+        if is_holder {
             hosted.adopt_root(dealt.epoch.number, dealt.root.duplicate());
-        } else if dealt.epoch.holder(hosted.raft_id()).is_none() {
-            // This node has removed itself, and reaches no quorum any more.
-            return Ok(());
         }
         // A restarted node is sealed, and applies its log only up to the commit index on its own
         // disk. Persist the commit index, so a majority knows the new dealing after a power loss.
@@ -362,5 +358,19 @@ impl AdminProcedure<'_> {
             );
         }
         Ok(())
+    }
+}
+
+/// Names the member that a dealing would lock out.
+fn explain_refused_commit(error: &DealingError, members: &Roster) -> RequestError {
+    let stranded = match error {
+        DealingError::Stranded { member } => members.voter(member.0),
+        _ => None,
+    };
+    match stranded.map(|member| &member.name) {
+        Some(name) => unavailable(format!(
+            "{name} has not stored its share of the new root key, and could never open again without it. Start and unseal {name}, or remove it first. If it is a new member, you can also end the pending rotation that `conclave status` shows, with `conclave node exclude`"
+        )),
+        None => unavailable(error.to_string()),
     }
 }
