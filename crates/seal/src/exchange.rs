@@ -87,6 +87,7 @@ pub fn request_share(
         nonce: nonce.to_vec(),
         hpke_key: hpke.public().as_bytes().to_vec(),
         signature: signature.to_vec(),
+        escrowed_share: None,
     };
     let info = labels::share_response_info(&message);
     (ShareRequest { domain, epoch, releaser: participants.releaser, hpke, info }, request)
@@ -154,6 +155,12 @@ impl ShareReleaser {
         Ok(self.nonce(requester, now_ms))
     }
 
+    /// Issues a nonce to a requester that brings this node's escrowed share. The requester may be a
+    /// new member, which the node's own share files do not list.
+    pub fn challenge_for_escrow(&self, requester: RaftId, now_ms: u64) -> Nonce {
+        self.nonce(requester, now_ms)
+    }
+
     fn nonce(&self, requester: RaftId, issued_ms: u64) -> Nonce {
         let time = issued_ms.to_be_bytes();
         let mut nonce = hmac_sha256(&self.key, &[&requester.bytes(), &time]);
@@ -171,13 +178,29 @@ impl ShareReleaser {
         seal: &NodeSeal,
         now_ms: u64,
     ) -> Result<Release, ReleaseError> {
+        self.check_against(request, seal, seal.dealing(EpochNumber(request.epoch)), now_ms)
+    }
+
+    /// Verifies a request against `dealing`, which must come from a share file or from
+    /// [`open_offer`](crate::pending_wraps::open_offer).
+    ///
+    /// # Errors
+    /// [`ReleaseError`].
+    pub fn check_against(
+        &self,
+        request: &ReleaseShareRequest,
+        seal: &NodeSeal,
+        dealing: Option<&ShareEpoch>,
+        now_ms: u64,
+    ) -> Result<Release, ReleaseError> {
         let requester = RaftId(request.requester);
         let nonce = self.check_nonce(requester, &request.nonce, now_ms)?;
         let requested = EpochNumber(request.epoch);
         if !rules::may_release(seal, requester, requested) {
             return Err(ReleaseError::NotAHolder { raft_id: requester });
         }
-        let epoch = seal.dealing(requested).ok_or(ReleaseError::OtherEpoch { requested })?;
+        let epoch = dealing.filter(|dealing| dealing.number == requested);
+        let epoch = epoch.ok_or(ReleaseError::OtherEpoch { requested })?;
         let verification_key = self.requester_key(requester, epoch)?;
         let own = epoch.holder(self.me).ok_or(ReleaseError::NotAHolder { raft_id: self.me })?;
         let hpke =

@@ -21,6 +21,8 @@
 //! | key of the MAC that binds a plan to a share | the share's y | `conclave/plan-code/v1` |
 //! | root check | root key | `conclave/root-check/v1` domain epoch |
 //! | domain wrap key | root key | `conclave/domain-wrap/v1` domain epoch |
+//! | key that encrypts the complete root key | pending root key | `conclave/complete-root/v1` domain pending-epoch complete-epoch |
+//! | key that encrypts an escrowed share | complete root key | `conclave/escrow-key/v1` domain pending-epoch raft-id |
 //! | operator check | operator key | `conclave/operator-check/v1` domain generation |
 //! | recovery private key (X25519) | operator key | `conclave/recovery/v1` domain generation |
 //! | hybrid recovery private key (X-Wing seed) | operator key | `conclave/hybrid-recovery/v1` domain generation |
@@ -41,6 +43,7 @@
 //! | wrapped share, AAD | `conclave/wrapped-share/v1` domain epoch x generation len·seal len·name |
 //! | delivery, HPKE info | `conclave/share-delivery/v1` domain epoch raft-id |
 //! | delivery, AAD | SHA-256 of the signed plan message |
+//! | escrowed share, HPKE info; the associated data is the dealing | `conclave/escrowed-share/v1` domain pending-epoch raft-id |
 //! | root key for a new node, HPKE info | `conclave/root-key/v1` domain raft-id join-kind(1) |
 //! | share request, signed | `conclave/share-ask/v1` len·role len·domain len·epoch len·requester len·releaser len·nonce len·hpke-key |
 //! | share response, HPKE info | `conclave/share-answer/v1` SHA-256(signed message) |
@@ -127,6 +130,26 @@ pub(crate) fn root_check(root: &Key, domain: DomainId, epoch: EpochNumber) -> Ke
 
 pub(crate) fn domain_wrap_key(root: &Key, domain: DomainId, epoch: EpochNumber) -> Key {
     hkdf::derive(root, &[b"conclave/domain-wrap/v1", &domain.0, &epoch.bytes()])
+}
+
+/// Encrypts the root key of the dealing `complete` under `root`, the root key of `pending`.
+pub(crate) fn complete_root_key(
+    root: &Key,
+    domain: DomainId,
+    pending: EpochNumber,
+    complete: EpochNumber,
+) -> Key {
+    let label: &[u8] = b"conclave/complete-root/v1";
+    hkdf::derive(root, &[label, &domain.0, &pending.bytes(), &complete.bytes()])
+}
+
+/// Encrypts a member's share of the dealing `pending` under `root`, the complete root key.
+pub(crate) fn escrow_key(root: &Key, domain: DomainId, pending: EpochNumber, to: RaftId) -> Key {
+    hkdf::derive(root, &[b"conclave/escrow-key/v1", &domain.0, &pending.bytes(), &to.bytes()])
+}
+
+pub(crate) fn escrow_info(domain: DomainId, pending: EpochNumber, to: RaftId) -> Vec<u8> {
+    [&b"conclave/escrowed-share/v1"[..], &domain.0, &pending.bytes(), &to.bytes()].concat()
 }
 
 pub(crate) fn open_proof_key(root: &Key) -> Key {

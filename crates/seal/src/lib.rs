@@ -37,7 +37,7 @@ pub mod shares;
 pub mod start_code;
 
 pub use operator::{approval, pool, share as operator_share};
-pub use shares::{delivery, kms, members, stored};
+pub use shares::{delivery, kms, members, pending_wraps, stored};
 
 pub use dealing::{Dealing, DealingInputs};
 pub use identity_key::IdentityKey;

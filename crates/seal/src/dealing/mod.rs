@@ -56,6 +56,7 @@ use crate::shares::delivery::Delivery;
 use crate::shares::epoch::ShareEpoch;
 use crate::shares::epochs::ShareEpochs;
 use crate::shares::members::Recipient;
+use crate::shares::pending_wraps::{self, NumberedRoot};
 use crate::shares::seal_kind::SealKind;
 use crate::shares::stored::Plan;
 
@@ -90,6 +91,7 @@ impl DealingInputs {
         let domain_key_due = self.epochs.domain_key_due;
         self.epochs = ShareEpochs { complete: newest, pending: None, domain_key_due };
         self.domain_keys.wraps.retain(|wrap| wrap.share_epoch == number.0);
+        self.domain_keys.pending = None;
         self.operator.retain_roots(&[number]);
         self.operator.previous = None;
     }
@@ -107,12 +109,14 @@ pub struct DealingParams<'a> {
     pub threshold_min: Option<u8>,
     /// Replaces the operator key in the same dealing.
     pub operators: Option<&'a NewOperators>,
+    /// The root key of the complete dealing, for the [`pending_wraps`]. `None` makes no wraps.
+    pub complete_root: Option<&'a Key>,
 }
 
 impl<'a> DealingParams<'a> {
     /// A dealing with the threshold of a majority, and the present operator key.
     pub fn new(number: EpochNumber, members: &'a [Recipient]) -> Self {
-        Self { number, members, threshold_min: None, operators: None }
+        Self { number, members, threshold_min: None, operators: None, complete_root: None }
     }
 }
 
@@ -159,7 +163,7 @@ pub fn prepare(
     params: &DealingParams<'_>,
     entropy: &mut dyn Entropy,
 ) -> Result<Dealing, DealingError> {
-    let &DealingParams { number, members, threshold_min, operators } = params;
+    let &DealingParams { number, members, threshold_min, operators, complete_root } = params;
     let newest = inputs.epochs.newest().number;
     if number <= newest {
         return Err(DealingError::NumberUsed { number, newest });
@@ -192,6 +196,11 @@ pub fn prepare(
     let ids: Vec<RaftId> = members.iter().map(|member| member.raft_id).collect();
     let epoch =
         ShareEpoch::deal_with_threshold(domain, number, &root, &ids, threshold_min.unwrap_or(1))?;
+    let wrap = |key| {
+        let complete = NumberedRoot { number: complete, key };
+        pending_wraps::wrap(domain, complete, &epoch, &root, members, entropy)
+    };
+    records.domain_keys.pending = complete_root.map(wrap).transpose()?;
     let plan = Plan::new(epoch.clone(), records.operator.clone(), domain, &identity);
     let deliveries = deliver(domain, (&plan, &root), members, entropy)?;
     Ok(Dealing { epoch, root, deliveries, records, plan })
@@ -241,6 +250,10 @@ impl Dealing {
         if epoch.unacknowledged().next().is_none() {
             inputs.complete(epoch);
         } else {
+            if let Some(wraps) = &mut inputs.domain_keys.pending {
+                let records = &inputs.epochs;
+                wraps.shares.retain(|it| rules::is_escrowed(records, &epoch, RaftId(it.raft_id)));
+            }
             inputs.epochs.pending = Some(epoch);
         }
         Ok(inputs.writes())

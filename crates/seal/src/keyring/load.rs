@@ -180,7 +180,7 @@ impl Keyring {
     /// keys.
     pub(crate) fn records(&self, entropy: &mut dyn Entropy) -> Vec<(RecordId, Vec<u8>)> {
         let wraps = self.wrap_domain_keys(&self.root, self.root_epoch, entropy);
-        let keys = record::DomainKeys { current: self.current, wraps, since_ms: 0 };
+        let keys = record::DomainKeys { current: self.current, wraps, ..Default::default() };
         let mut records = vec![(RecordId::singleton(Kind::DomainKeys), keys.encode_to_vec())];
 
         let mut seal = |id: RecordId, key: &[u8], number: u64| {

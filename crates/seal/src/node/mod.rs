@@ -97,6 +97,7 @@ pub struct NodeSeal {
     /// The committed records, as far as this node has applied them.
     epochs: Option<ShareEpochs>,
     operator: Option<OperatorKeyRecord>,
+    voters: BTreeSet<RaftId>,
     /// The operator shares entered so far.
     pool: OperatorSharePool,
     /// Whether an operator has sealed the node. The HSM is not used until operators unseal the
@@ -139,6 +140,10 @@ impl Custody for NodeSeal {
         self.epochs.as_ref()
     }
 
+    fn is_voter(&self, member: RaftId) -> bool {
+        self.voters.contains(&member)
+    }
+
     fn share_files(&self) -> impl DoubleEndedIterator<Item = ShareFacts> {
         self.shares.iter().map(|(&number, stored)| ShareFacts {
             number,
@@ -171,6 +176,7 @@ impl NodeSeal {
             shares,
             epochs: None,
             operator: None,
+            voters: BTreeSet::new(),
             pool: OperatorSharePool::default(),
             operator_sealed: false,
             secrets: Secrets::default(),
@@ -180,6 +186,11 @@ impl NodeSeal {
     /// Handles an applied operator key record.
     pub fn on_operator_key_changed(&mut self, record: OperatorKeyRecord) {
         self.operator = Some(record);
+    }
+
+    /// Handles an applied members record. Call it before [`NodeSeal::on_epochs_changed`].
+    pub fn on_voters_changed(&mut self, voters: impl IntoIterator<Item = RaftId>) {
+        self.voters = voters.into_iter().collect();
     }
 
     /// Wipes all keys and operator shares from memory. The wrapped shares stay.

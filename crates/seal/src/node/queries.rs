@@ -88,6 +88,11 @@ impl NodeSeal {
         rules::dealings_to_collect(self).filter_map(|number| self.dealing(number)).collect()
     }
 
+    /// Whether the node has the share of `holder` among those that it collects for `number`.
+    pub fn has_collected(&self, number: EpochNumber, holder: RaftId) -> bool {
+        self.secrets.collected.get(&number).is_some_and(|shares| shares.contains_key(&holder))
+    }
+
     /// The next share for the HSM or the KMS to unwrap. Returns `None` after an `operator seal`.
     pub fn next_share_to_unwrap(&self) -> Option<&WrappedShare> {
         let number = rules::shares_to_unwrap(self).next().filter(|_| !self.operator_sealed)?;

@@ -33,3 +33,10 @@ pub fn stranded_members<'a, D: DealingFacts>(
         opens_now && !opens_then && !Bug::StrandedMemberIgnored.is_active()
     })
 }
+
+/// Whether the commit of `next` escrows the share of `member`. Only a missing member needs that, and
+/// only a holder of the complete dealing can decrypt it.
+pub fn is_escrowed<D: DealingFacts>(records: &ShareEpochs<D>, next: &D, member: RaftId) -> bool {
+    let is_missing = next.has_holder(member) && !next.has_acknowledged(member);
+    is_missing && records.complete.has_holder(member) && !Bug::SharesNotEscrowed.is_active()
+}

@@ -12,6 +12,8 @@ pub trait Custody {
     fn me(&self) -> RaftId;
     /// The active dealings, as far as the node has applied the log. `None` before init.
     fn records(&self) -> Option<&ShareEpochs<Self::Dealing>>;
+    /// Whether the node's records list `member` as a voter.
+    fn is_voter(&self, member: RaftId) -> bool;
     /// The share files, oldest first.
     fn share_files(&self) -> impl DoubleEndedIterator<Item = ShareFacts>;
     /// The dealings whose root keys the node holds, oldest first.

@@ -61,3 +61,32 @@ pub fn root_to_serve<D: DealingFacts>(
 ) -> Option<EpochNumber> {
     records.active().map(D::number).filter(|number| holds(*number)).last()
 }
+
+/// Whether the node takes the complete root key from its wrap under the pending one.
+pub fn may_unwrap_complete_root(node: &impl Custody) -> bool {
+    let Some(ShareEpochs { complete, pending: Some(pending), .. }) = node.records() else {
+        return false;
+    };
+    node.has_root(pending.number())
+        && !node.has_root(complete.number())
+        && complete.number() >= trusted_epoch_min(node)
+        && !Bug::CompleteRootNotWrapped.is_active()
+}
+
+/// A peer whose name a removed machine may have had. Such a machine keeps its older root key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DoubtfulName {
+    /// No member has the name any more.
+    Former,
+    /// The member with the name has no share of the complete dealing.
+    New,
+}
+
+/// Whether a peer with a doubtful name must prove the newest root key, and not just any.
+///
+/// A node that lacks the newest key cannot tell a new member from the removed machine, any more than
+/// it could before it learned of the removal. It must accept the new member, which may be the only
+/// possible leader.
+pub fn demands_newest_root(name: DoubtfulName, holds_newest: bool) -> bool {
+    name == DoubtfulName::Former || holds_newest || Bug::UnheldRootDemanded.is_active()
+}

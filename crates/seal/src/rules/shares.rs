@@ -73,8 +73,14 @@ pub fn dealings_to_collect(node: &impl Custody) -> impl Iterator<Item = EpochNum
 }
 
 /// Whether the node gives its share of the dealing `number` to a `requester` that has proved its
-/// own. A removed node is still a holder in older dealings, but gets no share of them.
+/// own. A share file still lists the holders that were removed or excluded later.
+///
+/// An excluded voter may still open the complete dealing while the next is pending. A later dealing
+/// that this node has missed may count on that voter again.
 pub fn may_release(node: &impl Custody, requester: RaftId, number: EpochNumber) -> bool {
-    let newest = node.records().map(ShareEpochs::newest);
-    newest.is_none_or(|newest| newest.number() <= number || newest.has_holder(requester))
+    let Some(records) = node.records() else { return true };
+    let is_older_and_active = records.pending.is_some() && number == records.complete.number();
+    records.newest().number() < number
+        || records.newest().has_holder(requester)
+        || is_older_and_active && node.is_voter(requester)
 }

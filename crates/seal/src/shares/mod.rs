@@ -13,6 +13,7 @@ pub mod epoch;
 pub mod epochs;
 pub mod kms;
 pub mod members;
+pub mod pending_wraps;
 pub mod seal_kind;
 pub mod stored;
 pub mod wrapped;

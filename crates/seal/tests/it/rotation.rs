@@ -156,7 +156,12 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
 #[test]
 fn golden_domain_keys() {
     let wrap = |epoch| record::DomainKeyWrap { epoch, wrapped: vec![0xaa], ..Default::default() };
-    let mut keys = record::DomainKeys { current: 2, wraps: vec![wrap(1), wrap(2)], since_ms: 300 };
+    let mut keys = record::DomainKeys {
+        current: 2,
+        wraps: vec![wrap(1), wrap(2)],
+        since_ms: 300,
+        pending: None,
+    };
     let bytes = "0802120508011a01aa120508021a01aa18ac02";
     assert_eq!(hex::encode(keys.encode_to_vec()), bytes);
     let read = |keys: &record::DomainKeys| {

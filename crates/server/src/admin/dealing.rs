@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, outcome_unknown, precondition, unavailable};
 use conclave_audit::parameters::Step;
-use conclave_crypto::SystemEntropy;
+use conclave_crypto::{Key, SystemEntropy};
+use conclave_proto::Feature;
 use conclave_proto::record::ShareCounter;
 use conclave_seal::Roster;
 use conclave_seal::dealing::{self, DealingError, DealingParams, NewOperators};
@@ -198,7 +199,14 @@ impl AdminProcedure<'_> {
         }
         let operators = theft.map(|theft| &theft.operators).or(change.operators.as_ref());
         let threshold_min = change.keeps_threshold.then(|| inputs.epochs.newest().threshold);
-        let params = DealingParams { number, members: &recipients, threshold_min, operators };
+        // A dealing after a theft is never pending.
+        let has_wraps = theft.is_none() && Feature::RootKeyWraps.is_in(hosted.feature_level());
+        hosted.unwrap_complete_root();
+        let complete = inputs.epochs.complete.number;
+        let complete_root = hosted.credentials.roots().get(complete).map(Key::duplicate);
+        let complete_root = complete_root.as_ref().filter(|_| has_wraps);
+        let params =
+            DealingParams { number, members: &recipients, threshold_min, operators, complete_root };
         let dealt = hosted.with_keyring(|keyring| {
             let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
             dealing::prepare(keyring, &inputs, &params, &mut SystemEntropy).map_err(|error| {

@@ -16,8 +16,10 @@ use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::Member;
 use conclave_proto::v1::SealedCause;
 use conclave_seal::keyring::KeyringError;
-use conclave_seal::rules::Custody;
-use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs, rules};
+use conclave_seal::rules::{Custody, DoubtfulName};
+use conclave_seal::{
+    EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs, pending_wraps, rules,
+};
 use conclave_store::ReadError;
 
 use crate::hosted::HostedDomain;
@@ -121,6 +123,11 @@ impl HostedDomain {
             }
             return;
         }
+        self.use_root(&seal, epoch, root);
+    }
+
+    /// Takes part in Raft with a root key. The disk must be authenticated.
+    fn use_root(&self, seal: &NodeSeal, epoch: EpochNumber, root: Key) {
         // Only three root keys fit, and `insert` evicts the oldest key. A member that returns from
         // an absence may hold only the oldest valid key, so free another slot first. Drop the older
         // keys that the records do not list: such a dealing can no longer be committed.
@@ -129,14 +136,39 @@ impl HostedDomain {
         }
         let is_new = self.credentials.insert(epoch, root);
         // `retain` never removes the last root key, so an obsolete key may have survived until now.
-        self.drop_old_roots(&seal);
+        self.drop_old_roots(seal);
         if is_new {
             // Existing connections lack the proof for the new key.
             self.replica.reconnect();
         }
         self.replica.set_participating(true);
-        drop(seal);
         self.root_received.notify_one();
+    }
+
+    /// Installs the complete root key from its wrap, if this node holds only the pending one.
+    pub(crate) fn unwrap_complete_root(&self) {
+        let is_wanted = rules::may_unwrap_complete_root(&*self.seal());
+        // A recovered node has no peer that needs the older key.
+        if !is_wanted || self.is_recovery_pending() {
+            return;
+        }
+        let (Ok(Some(epochs)), Ok(Some(wraps))) = (self.share_epochs(), self.pending_wraps())
+        else {
+            return;
+        };
+        // `install_root` has authenticated the disk with the pending root key, and the keyring
+        // shows that this key is the domain's. The unwrapped key authenticates nothing.
+        let pending = self.credentials.roots().get(epochs.newest().number).map(Key::duplicate);
+        let Some(pending) = pending.filter(|root| self.decrypt_keyring(root).is_ok()) else {
+            return;
+        };
+        let root = pending_wraps::unwrap_complete_root(self.domain_id(), &wraps, &epochs, &pending);
+        let Some(root) = root else { return };
+        let mut seal = self.seal();
+        let epoch = epochs.complete.number;
+        if rules::may_unwrap_complete_root(&*seal) && seal.adopt_root(epoch, &root) {
+            self.use_root(&seal, epoch, root);
+        }
     }
 
     /// Decrypts the keyring with `root`. The keyring must contain an identity key of the domain, so
@@ -195,12 +227,11 @@ impl HostedDomain {
         may_open
     }
 
-    /// Makes the proof of being open stricter for the names of former members: a peer with such a
-    /// name needs the newest root key, because a removed node keeps its older key. The same applies
-    /// to members without a share in the complete dealing, because a removed machine may have had
-    /// the name.
+    /// Releases no more shares to a removed node, and makes the proof of being open stricter for the
+    /// names that a removed machine may have had.
     pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) -> Result<(), ReadError> {
         let roster = self.roster()?;
+        self.seal().on_voters_changed(roster.voters().iter().map(|it| RaftId(it.raft_id)));
         let is_new = |member: &&Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
         let new = roster.share_holders().iter().filter(is_new).map(|member| &member.name);
         let admissions = self.admissions()?;
@@ -208,8 +239,9 @@ impl HostedDomain {
             .removed_names()
             .iter()
             .filter(|name| roster.replicas(&admissions).all(|(member, _)| member.name != **name))
-            .chain(new);
-        self.credentials.set_removed(removed.cloned().collect(), epochs.newest().number);
+            .map(|name| (name.clone(), DoubtfulName::Former));
+        let new = new.map(|name| (name.clone(), DoubtfulName::New));
+        self.credentials.set_doubtful_names(removed.chain(new), epochs.newest().number);
         Ok(())
     }
 

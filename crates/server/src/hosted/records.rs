@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use conclave_api::error::{RequestError, permission_denied, unavailable};
 use conclave_kms::DomainInfo;
-use conclave_proto::record::Admissions;
+use conclave_proto::record::{Admissions, PendingWraps};
 use conclave_seal::{DealingState, EpochNumber, OperatorKeyRecord, Roster, ShareEpochs};
 use conclave_store::public::PublicRecord;
 use conclave_store::{GuardDigest, Kind, ReadError, RecordId, View, public};
@@ -47,6 +47,11 @@ impl HostedDomain {
         let Some(counter) = public::SHARE_COUNTER.read(&view)? else { return Ok(None) };
         let log_index = view.state().applied().0;
         Ok(Some(DealingState { epochs, last_dealt: EpochNumber(counter.last_dealt), log_index }))
+    }
+
+    /// The wraps of the pending dealing as applied here, if it has any.
+    pub(crate) fn pending_wraps(&self) -> Result<Option<PendingWraps>, ReadError> {
+        Ok(self.public_record(&public::DOMAIN_KEYS)?.and_then(|keys| keys.pending))
     }
 
     /// The operator key's public record as applied here.

@@ -23,6 +23,7 @@ use conclave_crypto::Key;
 use conclave_pki::{domain, peer_identity};
 use conclave_planted_bugs::Bug;
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots, member_proof};
+use conclave_seal::rules::{DoubtfulName, demands_newest_root};
 use conclave_seal::{DomainId, EpochNumber, IdentityKey};
 use conclave_store::BlobDigest;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -50,9 +51,8 @@ pub(crate) struct Credentials {
     version: AtomicU64,
     /// Cancelled when this node is sealed, to close all connections with its proof.
     open: Mutex<CancellationToken>,
-    /// For each former member's name, the oldest share epoch with an acceptable root key. A new
-    /// node may reuse the name.
-    removed: RwLock<BTreeMap<String, EpochNumber>>,
+    /// The names that a removed machine may have had, each with the newest share epoch.
+    doubtful_names: RwLock<BTreeMap<String, (DoubtfulName, EpochNumber)>>,
     /// The regions whose nodes may have the root key.
     pub(crate) regions: AllowedRegions,
     /// What the records say about the certificates of others.
@@ -72,7 +72,7 @@ impl Credentials {
             identity: RwLock::default(),
             version: AtomicU64::new(1),
             open: Mutex::default(),
-            removed: RwLock::default(),
+            doubtful_names: RwLock::default(),
             regions: AllowedRegions::default(),
             statuses: CertificateStatuses::default(),
             false_proofs: AtomicU64::new(0),
@@ -103,11 +103,14 @@ impl Credentials {
         self.roots_mut().remove(epoch);
     }
 
-    /// Sets the names of former members. A peer with such a name needs the root key of `newest` or
-    /// later, because a removed node's root key stays valid while the next dealing is pending.
-    pub(crate) fn set_removed(&self, names: Vec<String>, newest: EpochNumber) {
-        let removed = names.into_iter().map(|name| (name, newest)).collect();
-        *self.removed.write() = removed;
+    /// Sets the names for which this node may demand the root key of `newest` or later, because a
+    /// removed node's root key stays valid while the next dealing is pending.
+    pub(crate) fn set_doubtful_names(
+        &self,
+        names: impl Iterator<Item = (String, DoubtfulName)>,
+        newest: EpochNumber,
+    ) {
+        *self.doubtful_names.write() = names.map(|(name, doubt)| (name, (doubt, newest))).collect();
         self.version.fetch_add(1, Ordering::SeqCst);
     }
 
@@ -167,10 +170,13 @@ impl Credentials {
     ) -> bool {
         let PeerProof { frame, exporter, from_client, name, .. } = proof;
         let binding = Binding { exporter, from_client: *from_client, name };
-        let removed = self.removed.read();
-        let since = removed.get(name).copied();
-        let is_valid = |epoch| since.is_none_or(|since| epoch >= since) && is_valid(epoch);
-        self.roots().proves_open(frame, &binding, is_valid)
+        let doubt = self.doubtful_names.read().get(name).copied();
+        let roots = self.roots();
+        let demanded =
+            doubt.filter(|(doubt, newest)| demands_newest_root(*doubt, roots.contains(*newest)));
+        let is_valid =
+            |epoch| demanded.is_none_or(|(_, newest)| epoch >= newest) && is_valid(epoch);
+        roots.proves_open(frame, &binding, is_valid)
     }
 
     /// Exchanges proofs with the node `peer`, before any other byte. The returned future completes

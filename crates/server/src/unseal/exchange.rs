@@ -11,12 +11,13 @@
 //!    encrypted to a one-time key of the requester (`release_own_share`).
 //!
 //! A release needs no quorum, because no quorum exists after a restart of all nodes. Each node
-//! releases only its own share, and only to a holder of the newest known dealing.
+//! releases only its own share, and only to a holder of the newest known dealing. A member that has
+//! missed a pending dealing gets its escrowed share with the request, and releases that.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::error::{RequestError, permission_denied, precondition, unavailable};
+use conclave_api::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
@@ -25,7 +26,8 @@ use conclave_proto::peer::{
 };
 use conclave_replica::PeerNode;
 use conclave_seal::exchange::{Participants, ReleaseError, request_share};
-use conclave_seal::{RaftId, SealState, ShareEpoch};
+use conclave_seal::rules::{self, Custody};
+use conclave_seal::{EpochNumber, RaftId, SealState, ShareEpoch, pending_wraps};
 use conclave_transport::{CallError, call};
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
@@ -59,8 +61,12 @@ pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>)
         hosted.seal().dealings_to_collect().into_iter().cloned().collect();
     let mut missing = Vec::new();
     for epoch in wanted {
-        let others = epoch.holders.iter().filter(|holder| holder.raft_id != hosted.raft_id());
-        let mut others = others.filter_map(|it| Some((it.raft_id, nodes.get(&it.raft_id.0)?)));
+        // Each release is audited, so a share is requested only until it has arrived.
+        let is_wanted =
+            |id| id != hosted.raft_id() && !hosted.seal().has_collected(epoch.number, id);
+        let others: Vec<_> = epoch.holders.iter().filter(|it| is_wanted(it.raft_id)).collect();
+        let mut others =
+            others.iter().filter_map(|it| Some((it.raft_id, nodes.get(&it.raft_id.0)?)));
         let (epoch, mut pending) = (&epoch, FuturesUnordered::new());
         while hosted.seal().dealings_to_collect().iter().any(|wanted| wanted.number == epoch.number)
         {
@@ -112,12 +118,15 @@ async fn fetch_share(
         RequiredProof::None,
     )?;
     let requester = hosted.raft_id();
-    let challenge = call(
-        RELEASE_TIMEOUT,
-        client.share_challenge(ShareChallengeRequest { requester: requester.0 }),
-    )
-    .await
-    .map_err(no_share)?;
+    let wraps = hosted.pending_wraps()?;
+    let escrowed_share = wraps.and_then(|it| pending_wraps::offer_to(&it, epoch.number, releaser));
+    let wanted = ShareChallengeRequest {
+        requester: requester.0,
+        epoch: epoch.number.0,
+        has_escrowed_share: escrowed_share.is_some(),
+    };
+    let challenge =
+        call(RELEASE_TIMEOUT, client.share_challenge(wanted)).await.map_err(no_share)?;
     let nonce = challenge
         .nonce
         .as_slice()
@@ -138,6 +147,7 @@ async fn fetch_share(
             &mut SystemEntropy,
         )
     };
+    let request = ReleaseShareRequest { escrowed_share, ..request };
     let response = call(RELEASE_TIMEOUT, client.release_share(request)).await.map_err(no_share)?;
     pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
 }
@@ -148,6 +158,7 @@ fn no_share(error: CallError) -> RequestError {
     match (error.is_from_peer, error.code) {
         (false, _) => unavailable(error.message),
         (true, Code::Unavailable) => unavailable("says that it is sealed itself"),
+        (true, Code::NotFound) => unavailable("says that it lacks its own share of this root key"),
         (true, code) => unavailable(format!(
             "refuses this node with {code:?}; if an open node confirms an exclusion, use `conclave node replace`"
         )),
@@ -167,6 +178,17 @@ pub(crate) fn issue_challenge(
         return Err(unavailable("this node is sealed itself"));
     }
     let now_ms = hosted.replica.own_clock_ms();
+    if request.has_escrowed_share && hosted.holds_root() {
+        let nonce = hosted.releaser.challenge_for_escrow(requester, now_ms);
+        return Ok(ShareChallengeResponse { nonce: nonce.to_vec() });
+    }
+    // Unlike a refused release, this refusal writes no audit entry. The requester asks again and again.
+    let epoch = EpochNumber(request.epoch);
+    let is_member = rules::may_release(&*seal, requester, epoch);
+    if request.epoch != 0 && is_member && seal.own_share(epoch).is_none() {
+        let reason = format!("this node has unwrapped no share of root key {epoch}");
+        return Err(RequestError::new(ErrorKind::NotFound, reason));
+    }
     let nonce = hosted
         .releaser
         .challenge(requester, &seal, now_ms)
@@ -183,14 +205,7 @@ pub(crate) async fn release_own_share(
 ) -> Result<ReleaseShareResponse, RequestError> {
     let requester = RaftId(request.requester);
     check_name(hosted, caller, requester)?;
-    let released = {
-        let seal = hosted.seal();
-        let release = hosted.releaser.check(request, &seal, hosted.replica.own_clock_ms());
-        release.and_then(|release| {
-            let own = seal.own_share(release.epoch()).ok_or(ReleaseError::OwnShare)?;
-            release.respond(own, &mut SystemEntropy)
-        })
-    };
+    let released = release(node, hosted, request);
     if released.is_err() {
         // Refusals are rate-limited, because each refusal writes an audit entry. Valid requests are
         // exempt: a thief of the requester's TLS key could otherwise exhaust the limit and keep the
@@ -209,6 +224,30 @@ pub(crate) async fn release_own_share(
     };
     record_or_defer_event(hosted, event).await;
     released.map_err(|refusal| permission_denied(refusal.to_string()))
+}
+
+/// Answers with the share from this node's file, or else with its escrowed share from the request.
+fn release(
+    node: &Node,
+    hosted: &HostedDomain,
+    request: &ReleaseShareRequest,
+) -> Result<ReleaseShareResponse, ReleaseError> {
+    let (seal, now_ms) = (hosted.seal(), hosted.replica.own_clock_ms());
+    let own = seal.own_share(EpochNumber(request.epoch));
+    let escrowed = request.escrowed_share.as_ref().filter(|_| own.is_none()).and_then(|offer| {
+        let roots = hosted.credentials.roots();
+        pending_wraps::open_offer(hosted.domain_id(), offer, seal.me(), &node.enrolment, &roots)
+    });
+    match &escrowed {
+        Some((dealing, share)) => {
+            let release = hosted.releaser.check_against(request, &seal, Some(dealing), now_ms)?;
+            release.respond(share, &mut SystemEntropy)
+        }
+        None => {
+            let release = hosted.releaser.check(request, &seal, now_ms)?;
+            release.respond(own.ok_or(ReleaseError::OwnShare)?, &mut SystemEntropy)
+        }
+    }
 }
 
 /// Checks the name in the certificate against the requester's Raft id, if the id is known here.

@@ -25,6 +25,7 @@ pub(crate) async fn run_opener(hosted: Arc<HostedDomain>) {
             () = hosted.root_received.notified() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
+        hosted.unwrap_complete_root();
         let reason = match try_open(&hosted).await {
             Ok(()) => String::new(),
             Err(reason) => reason,

@@ -228,7 +228,8 @@ impl Impostor {
             "Admit" => peer::AdmitRequest { domain_id, raft_id: target, ..Default::default() }
                 .encode_to_vec(),
             "ShareChallenge" => {
-                peer::ShareChallengeRequest { requester: self.raft_id }.encode_to_vec()
+                peer::ShareChallengeRequest { requester: self.raft_id, ..Default::default() }
+                    .encode_to_vec()
             }
             "ReleaseShare" => {
                 let requester = self.raft_id;

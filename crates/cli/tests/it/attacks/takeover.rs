@@ -207,7 +207,9 @@ async fn forge_shares(
     let delivery = Delivery::new(&to, domain, &plan, &root, entropy).unwrap();
     denied(members.store_share(delivery.to_request(&plan)).await);
 
-    let challenge = members.share_challenge(peer::ShareChallengeRequest { requester: 3 }).await;
+    let challenge = members
+        .share_challenge(peer::ShareChallengeRequest { requester: 3, ..Default::default() })
+        .await;
     let nonce = challenge.unwrap().into_inner().nonce.try_into().unwrap();
     let (share, participants) =
         (Share { x: 3, y: root }, Participants { requester: RaftId(3), releaser: target });
