@@ -252,6 +252,7 @@ define_actions! {
     DeleteCustomKeyStore: Operates;
 
     // Events of nodes, and procedures that another action authorizes.
+    AbandonShareEpoch: Routine;
     AcknowledgeShare: Routine;
     AddAuditKey: Routine;
     AdmitClients: ChangesRights;

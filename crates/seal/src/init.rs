@@ -165,7 +165,7 @@ fn public_records(
         created_ms: input.now_ms,
     };
     let keys = record::PublicKeys { audit_verifier: verifier_key.to_owned() };
-    let counter = record::ShareCounter { last_dealt: epochs.complete.number.0 };
+    let counter = record::ShareCounter { last_dealt: epochs.complete.number.0, void_epoch: 0 };
     [
         (Kind::Domain, domain.encode_to_vec()),
         (Kind::Members, record::Members { members, ..Default::default() }.encode_to_vec()),

@@ -28,7 +28,8 @@
 //!    ([`acknowledge_share`]). An operator can give up on a member ([`exclude_member`]).
 //! 5. When no member is missing, commit [`complete_pending`]. The old root key then ends.
 //!
-//! A dealing that stops before step 3 only wastes a number. Members delete its shares later.
+//! A dealing that stops before step 3 only wastes a number. Members delete its shares after
+//! the next reservation, or after [`end_reservation`].
 //!
 //! A new root key does not help against a person who already knows a domain key. In such cases the
 //! dealing sets the flag `domain_key_due`, and the server rotates the domain key after step 5.
@@ -148,8 +149,16 @@ pub fn reserve_epoch(
         return Err(DealingError::Counter);
     }
     let next = last.checked_add(1).ok_or(DealingError::Counter)?;
-    let blob = record::ShareCounter { last_dealt: next }.encode_to_vec();
+    let blob = record::ShareCounter { last_dealt: next, void_epoch: 0 }.encode_to_vec();
     Ok((EpochNumber(next), Write::put(RecordId::singleton(Kind::ShareCounter), blob)))
+}
+
+/// The write that ends the reservation `number`, so that the members delete its shares. It reserves
+/// the next number for nobody, which older nodes understand too. The txn must guard the counter.
+pub fn end_reservation(number: EpochNumber) -> Option<Write> {
+    let next = number.0.checked_add(1)?;
+    let blob = record::ShareCounter { last_dealt: next, void_epoch: next }.encode_to_vec();
+    Some(Write::put(RecordId::singleton(Kind::ShareCounter), blob))
 }
 
 /// Generates a root key, and computes the deliveries and the new records. `keyring` has the

@@ -93,17 +93,22 @@ impl NodeSeal {
         self.secrets.collected.get(&number).is_some_and(|shares| shares.contains_key(&holder))
     }
 
-    /// The next share for the HSM or the KMS to unwrap. Returns `None` after an `operator seal`.
+    /// The shares for the HSM or the KMS to unwrap, newest first. None after an `operator seal`.
+    pub fn shares_to_unwrap(&self) -> impl Iterator<Item = &WrappedShare> {
+        let numbers = rules::shares_to_unwrap(self).filter(|_| !self.operator_sealed);
+        numbers.filter_map(|number| Some(&self.shares.get(&number)?.share))
+    }
+
+    /// The first of [`NodeSeal::shares_to_unwrap`].
     pub fn next_share_to_unwrap(&self) -> Option<&WrappedShare> {
-        let number = rules::shares_to_unwrap(self).next().filter(|_| !self.operator_sealed)?;
-        Some(&self.shares.get(&number)?.share)
+        self.shares_to_unwrap().next()
     }
 
     /// The next share to rewrap because its seal is not `seal`. Returns `None` unless the node is
     /// open.
     pub fn next_share_to_rewrap(&self, seal: &SealId) -> Option<(EpochNumber, &Share)> {
-        let other = |share: &&WrappedShare| share.wrap.seal() != *seal;
-        let epoch = self.shares.values().map(|stored| &stored.share).rfind(other)?.epoch;
+        let has_other_seal = |number: &EpochNumber| self.shares[number].share.wrap.seal() != *seal;
+        let epoch = rules::shares_to_rewrap(self).find(has_other_seal)?;
         let own = self.secrets.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
         Some((epoch, own))
     }

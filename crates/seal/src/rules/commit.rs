@@ -2,7 +2,7 @@
 
 use conclave_planted_bugs::Bug;
 
-use crate::ids::RaftId;
+use crate::ids::{EpochNumber, RaftId};
 use crate::shares::epochs::{DealingFacts, ShareEpochs};
 
 /// Whether `dealer` may generate the root key for `recipients`. A node that leaves must never know
@@ -39,4 +39,15 @@ pub fn stranded_members<'a, D: DealingFacts>(
 pub fn is_escrowed<D: DealingFacts>(records: &ShareEpochs<D>, next: &D, member: RaftId) -> bool {
     let is_missing = next.has_holder(member) && !next.has_acknowledged(member);
     is_missing && records.complete.has_holder(member) && !Bug::SharesNotEscrowed.is_active()
+}
+
+/// The dealing that is reserved and not committed, if any. Its shares stay on the disks until a node
+/// ends the reservation. `void` is the last number that was reserved for nobody.
+pub fn open_reservation<D: DealingFacts>(
+    records: &ShareEpochs<D>,
+    last_dealt: EpochNumber,
+    void: EpochNumber,
+) -> Option<EpochNumber> {
+    let is_open = last_dealt > records.newest().number() && last_dealt != void;
+    (is_open && !Bug::ReservationKept.is_active()).then_some(last_dealt)
 }

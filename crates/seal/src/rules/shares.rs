@@ -50,10 +50,19 @@ pub fn may_delete_abandoned_shares<C: Custody>(node: &C, state: &DealingState<C:
     node.share_files().any(|file| !is_abandoned(state, &file))
 }
 
-/// The shares that the HSM or the KMS has yet to unwrap, newest first.
+/// The shares that the HSM or the KMS has yet to unwrap, newest first. The node tries them all,
+/// because a token may have lost the key of only one.
 pub fn shares_to_unwrap(node: &impl Custody) -> impl Iterator<Item = EpochNumber> {
     let locked = node.share_files().rev().filter(|file| file.is_automatic && !file.is_unwrapped);
-    locked.map(|file| file.number)
+    let count = if Bug::OnlyNewestShareTried.is_active() { 1 } else { usize::MAX };
+    locked.map(|file| file.number).filter(|number| !node.has_ended(*number)).take(count)
+}
+
+/// The shares that the node may put under another seal, newest first. An uncommitted dealing may
+/// bring new operators, and the present ones must not get its share.
+pub fn shares_to_rewrap(node: &impl Custody) -> impl Iterator<Item = EpochNumber> {
+    let unwrapped = node.share_files().rev().filter(|file| file.is_unwrapped);
+    unwrapped.map(|file| file.number).filter(|number| node.is_active(*number))
 }
 
 /// The share file whose plan has a newer operator key than the node's records, which may be old.

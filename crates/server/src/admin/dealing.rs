@@ -32,10 +32,12 @@ use conclave_store::{GuardDigest, Kind, RecordId, View, Write, public};
 use conclave_transport::call;
 use futures::future::join_all;
 use prost::Message;
+use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
+use crate::admin::reservation::{end_reservation, open_reservation};
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
 use crate::node::pending::StartKeysByMember;
@@ -45,6 +47,8 @@ use crate::unseal::effects::apply_effects_for_request;
 /// How long a member may take to store its share. A slow HSM may need most of this time. A member
 /// that takes longer gets the share again later.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the error of a failed dealing may wait for the end of its reservation.
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(1);
 /// The limit on attempts after conflicts. Conflicting changes are rare, so more attempts indicate
 /// an error.
 const DEALINGS_MAX: u32 = 3;
@@ -128,7 +132,8 @@ impl AdminProcedure<'_> {
     /// other dealing may be a retry of this command, and the operator may have gone on since.
     pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, RequestError> {
         let last_dealt = || self.hosted.dealings().map(|dealings| Some(dealings?.last_dealt));
-        let (mut attempt, mut expected) = (1, last_dealt()?);
+        let before = last_dealt()?;
+        let (mut attempt, mut expected) = (1, before);
         loop {
             match self.deal_once(&change, &mut expected).await {
                 Err(StepError::Conflict)
@@ -145,8 +150,21 @@ impl AdminProcedure<'_> {
                     // reports the reason.
                     let _ = self.hosted.refresh_keyring();
                 }
-                dealt => return Ok(dealt?),
+                Ok(number) => return Ok(number),
+                Err(error) => {
+                    self.abandon(expected.filter(|_| expected != before)).await;
+                    return Err(error.into());
+                }
             }
+        }
+    }
+
+    /// Ends the reservation `number` of this dealing. If that fails, the leader does it later.
+    async fn abandon(&self, number: Option<EpochNumber>) {
+        if let Ok(Some(reservation)) = open_reservation(self.hosted)
+            && Some(reservation.number) == number
+        {
+            let _ = timeout(ABANDON_TIMEOUT, end_reservation(self.hosted, reservation)).await;
         }
     }
 

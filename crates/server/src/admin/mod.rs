@@ -13,4 +13,5 @@ pub(crate) mod outcome;
 pub(crate) mod policy_changes;
 pub(crate) mod procedure;
 pub(crate) mod prove_share;
+pub(crate) mod reservation;
 pub(crate) mod root_key;

@@ -3,7 +3,7 @@
 //! members have acknowledged their shares, the dealing is *pending* and the old root key stays
 //! valid.
 //!
-//! A round repeats the steps on every node. Steps 2 to 5 need an *open* (unsealed) node.
+//! A round repeats the steps on every node. Steps 2 to 6 need an *open* (unsealed) node.
 //!
 //! 1. Collect the shares of other members for each missing root key. A restarted node opens this
 //!    way.
@@ -12,6 +12,7 @@
 //! 4. Every few rounds, send the new root key to the members without an acknowledgement.
 //! 5. After the last acknowledgement, complete the dealing. All nodes try, and a compare-and-swap
 //!    on the records lets a single node succeed.
+//! 6. On the leader, end the reservation of a dealing whose dealer has died.
 //!
 //! A second loop handles the node's *seal*, which encrypts the share on disk: a key in an HSM or
 //! a KMS, or the operators' key.
@@ -26,11 +27,12 @@ use conclave_crypto::SystemEntropy;
 use conclave_proto::record::Member;
 use conclave_seal::members::recipients;
 use conclave_seal::rules::Custody;
-use conclave_seal::{DealingInputs, RaftId, ShareEpoch, dealing};
+use conclave_seal::{DealingInputs, EpochNumber, RaftId, ShareEpoch, dealing};
 use conclave_transport::call;
 use futures::future::join_all;
 use tracing::{debug, info, warn};
 
+use crate::admin::reservation::{end_reservation, open_reservation};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
@@ -50,12 +52,15 @@ const KMS_PAUSE_MAX: Duration = Duration::from_secs(8);
 const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A dealer waits 30 s for its reservation, 20 s for the shares and 30 s for the commit.
+const RESERVATION_AGE_MAX: Duration = Duration::from_secs(90);
 /// How long a node may serve without one of its root keys before that is a finding.
 const MISSING_ROOT_GRACE: Duration = Duration::from_secs(5);
 
 pub(super) async fn reconcile_shares(DomainHost { node, hosted }: DomainHost) {
     let mut round = 0_u32;
     let mut had_all_roots = Instant::now();
+    let mut reserved_since = None;
     loop {
         tokio::select! {
             () = hosted.shares_changed.notified() => {}
@@ -78,7 +83,8 @@ pub(super) async fn reconcile_shares(DomainHost { node, hosted }: DomainHost) {
             if round.is_multiple_of(ROUNDS_PER_DELIVERY) {
                 deliver_missing(&node, &hosted).await?;
             }
-            complete_dealing(&hosted).await
+            complete_dealing(&hosted).await?;
+            end_stale_reservation(&hosted, &mut reserved_since).await
         };
         if let Err(error) = done.await {
             debug!(reason = error.message, "cannot update the share epoch, trying again");
@@ -220,5 +226,21 @@ async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError
     };
     commit_event_without_retry(hosted, &event, &writes, guards).await?;
     info!(epoch = %number, "the rotation of the root key is complete: older shares and root keys will be deleted");
+    Ok(())
+}
+
+/// Ends a reservation that is older than any dealing. `since` has the reservation of the last round,
+/// and the time at which this node first saw it.
+async fn end_stale_reservation(
+    hosted: &HostedDomain,
+    since: &mut Option<(EpochNumber, Instant)>,
+) -> Result<(), RequestError> {
+    let Some(reservation) = open_reservation(hosted)? else { return Ok(()) };
+    let seen = since.filter(|(number, _)| *number == reservation.number);
+    let (_, first_seen) = *since.insert(seen.unwrap_or((reservation.number, Instant::now())));
+    let is_leader = hosted.replica.status().leader == Some(hosted.raft_id().0);
+    if is_leader && first_seen.elapsed() > RESERVATION_AGE_MAX {
+        end_reservation(hosted, reservation).await?;
+    }
     Ok(())
 }

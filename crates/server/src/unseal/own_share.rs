@@ -143,32 +143,39 @@ pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), Re
     Ok(())
 }
 
-/// Decrypts this node's share with the HSM or the KMS, if the node needs the share. While the seal
-/// refuses, the status of the node shows the reason. Returns false after a refusal.
+/// Decrypts this node's shares with the HSM or the KMS, as far as the node needs them. Until the
+/// node has a root key, its status shows the reason for a refusal. Returns false after a refusal.
 pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) -> bool {
     if hosted.unseal_disabled().is_some() {
         return true;
     }
-    let Some(share) = hosted.seal().next_share_to_unwrap().cloned() else { return true };
-    let unwrapped = hosted.auto_seals.unwrap(&share).await;
-    if hosted.seal().next_share_to_unwrap().is_none() {
-        return true; // An operator sealed the node meanwhile.
+    let shares: Vec<WrappedShare> = hosted.seal().shares_to_unwrap().cloned().collect();
+    let mut refusal = None;
+    for share in &shares {
+        let unwrapped = unwrap_share(hosted, share).await;
+        refusal = refusal.or(unwrapped.err());
     }
-    let effects = unwrapped.and_then(|unwrapped| {
-        let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped.expose());
-        effects.map_err(|reason| AutoSealError::of(&share, reason))
-    });
-    let effects = match effects {
-        Ok(effects) => effects,
-        Err(error) => {
-            // The HSM's worker logs its own failures.
-            if matches!(error, AutoSealError::Kms(_)) {
-                warn!(reason = %error, "the KMS does not unwrap this node's share, trying again");
-            }
-            hosted.set_obstacle(error.sealed_cause(), error.status_text());
-            return false;
-        }
-    };
+    let Some(error) = refusal else { return true };
+    // The HSM's worker logs its own failures.
+    if matches!(error, AutoSealError::Kms(_)) {
+        warn!(reason = %error, "the KMS does not unwrap this node's share, trying again");
+    }
+    if !hosted.holds_root() {
+        hosted.set_obstacle(error.sealed_cause(), error.status_text());
+    }
+    false
+}
+
+async fn unwrap_share(
+    hosted: &Arc<HostedDomain>,
+    share: &WrappedShare,
+) -> Result<(), AutoSealError> {
+    let unwrapped = hosted.auto_seals.unwrap(share).await;
+    if hosted.seal().shares_to_unwrap().all(|wanted| wanted.epoch != share.epoch) {
+        return Ok(()); // An operator has sealed the node, or the share is obsolete by now.
+    }
+    let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped?.expose());
+    let effects = effects.map_err(|reason| AutoSealError::of(share, reason))?;
     let seal = if share.wrap.kind() == SealKind::Kms { "KMS" } else { "HSM" };
     info!(epoch = %share.epoch, "the {seal} has unwrapped this node's share");
     hosted.set_detail("");
@@ -177,7 +184,7 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) -> bool {
     }
     // Wake the reconciler, which requests the other members' shares.
     hosted.shares_changed.notify_one();
-    true
+    Ok(())
 }
 
 /// Encrypts this node's share again after the approval of another seal. Fails if that seal refuses.
@@ -193,8 +200,6 @@ pub(crate) async fn rewrap_own_share(
         return Ok(());
     };
     let operators = match dealing_inputs(hosted) {
-        // An uncommitted dealing may bring new operators, and the present ones must not get its share.
-        Ok((inputs, _)) if epoch > inputs.epochs.newest().number => return Ok(()),
         Ok((inputs, _)) => inputs.operator,
         Err(error) => {
             debug!(reason = error.message, "the share keeps its seal for now");

@@ -123,7 +123,7 @@ fn a_share_that_a_stolen_member_dealt_does_not_stay() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
     let reserve = |last_dealt: u64| {
-        let counter = ShareCounter { last_dealt }.encode_to_vec();
+        let counter = ShareCounter { last_dealt, void_epoch: 0 }.encode_to_vec();
         let write = Write::put(RecordId::singleton(Kind::ShareCounter), counter);
         try_to_write_records(&cluster, "n4", &memory, vec![write]).unwrap();
     };
@@ -164,7 +164,7 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
         let writes = vec![
             Write::put(
                 RecordId::singleton(Kind::ShareCounter),
-                ShareCounter { last_dealt }.encode_to_vec(),
+                ShareCounter { last_dealt, void_epoch: 0 }.encode_to_vec(),
             ),
             Write::put(RecordId::singleton(Kind::ShareEpoch), epochs.encode()),
         ];

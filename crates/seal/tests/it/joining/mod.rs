@@ -61,7 +61,7 @@ impl World {
                 log_index: 1,
             }],
             roots: BTreeMap::from([(EpochNumber(1), root)]),
-            counter: record::ShareCounter { last_dealt: 1 }.encode_to_vec(),
+            counter: record::ShareCounter { last_dealt: 1, void_epoch: 0 }.encode_to_vec(),
             plan: None,
             messages: Vec::new(),
             entropy: SeededEntropy::from_number(3),
