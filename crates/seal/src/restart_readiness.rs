@@ -102,8 +102,7 @@ pub fn assess(evidence: &Evidence) -> RestartReadiness {
             .zip(evidence.key_version_after)
             .is_some_and(|(newest, after)| newest.log_index <= after.0),
         recovery_ms: Some(evidence.last_recovery.time_ms),
-        journal: None,
-        restorable_until_ms: None,
+        ..RestartReadiness::default()
     }
 }
 

@@ -21,6 +21,7 @@ use super::placement::check_placement;
 use super::problem::Problem;
 use super::quotas::check_quotas;
 use super::recovery_key::check_recovery_key;
+use super::restart_readiness::{NEEDED_NODES_REMEDY, describe_needed_nodes};
 use super::status::{EMPTY_NODE_ADVICE, has_quorum};
 use crate::account::CallerAccount;
 use crate::text::{utc, utc_secs};
@@ -210,6 +211,9 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
         problems.push(Problem::warning(Code::DealingPending, "", message, next));
     }
     let Some(readiness) = &status.restart_readiness else { return };
+    if let Some(message) = describe_needed_nodes(readiness) {
+        problems.push(Problem::warning(Code::RestartNeedsNodes, "", message, NEEDED_NODES_REMEDY));
+    }
     for share in readiness.operator_shares.iter().filter(|share| !share.is_proved) {
         let subject = format!("operator share {}", share.share);
         let message = match share.proved_ms {

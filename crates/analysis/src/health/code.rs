@@ -46,6 +46,7 @@ codes! {
     DiskNearlyFull = "disk-nearly-full",
     ClockWrong = "clock-wrong",
     DealingPending = "dealing-pending",
+    RestartNeedsNodes = "restart-needs-nodes",
     RecoveryKeyNotHybrid = "recovery-key-not-hybrid",
     ShareNotProved = "share-not-proved",
     ShareFileDamaged = "share-file-damaged",

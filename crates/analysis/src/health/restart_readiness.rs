@@ -53,6 +53,17 @@ fn describe_ways(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
     }
 }
 
+/// The nodes that a restart of the whole cluster needs. `None` if any majority is enough.
+pub fn describe_needed_nodes(readiness: &RestartReadiness) -> Option<String> {
+    let (count, among) = (readiness.nodes_needed, readiness.nodes_needed_among.join(", "));
+    (count != 0).then(|| {
+        format!("if all nodes stop, not every majority is certain to open again, but any {count} of {among} are")
+    })
+}
+
+/// The remedy for [`describe_needed_nodes`].
+pub const NEEDED_NODES_REMEDY: &str = "bring back, replace or remove each member that has no share of the newest root key. If too few of these nodes return from a restart, run `conclave operator recover` at each node that stays sealed";
+
 /// The time up to which a restore would return every change. `None` from a node that is too old to tell.
 pub fn describe_restorable(readiness: &RestartReadiness) -> Option<String> {
     Some(match readiness.restorable_until_ms? {
@@ -76,6 +87,8 @@ pub fn to_json(readiness: &RestartReadiness) -> Value {
     json!({
         "ways": readiness.ways,
         "single_losses": readiness.single_losses,
+        "nodes_needed": (readiness.nodes_needed != 0).then_some(readiness.nodes_needed),
+        "nodes_needed_among": readiness.nodes_needed_among,
         "operator_shares": operator_shares.collect::<Vec<_>>(),
         "node_shares": node_shares.collect::<Vec<_>>(),
         "backup": word(readiness.backup().as_str_name(), "BACKUP_STATE_"),

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use conclave_analysis::health::cause_of;
-use conclave_client::Client;
+use conclave_analysis::health::restart_readiness::{NEEDED_NODES_REMEDY, describe_needed_nodes};
+use conclave_client::{Client, Endpoint};
 use conclave_crypto::SystemEntropy;
 use conclave_pki::{NodeName, write_private};
 use conclave_proto::seal::{JoinPeer, NodeLocation};
@@ -414,6 +415,7 @@ async fn add(app: &App, client: &Client, request: AddNodesRequest) -> Result<(),
     let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
     let nodes = &app.wait("opening", await_opening(client, reply.value.nodes.clone())).await;
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
+    warn_of_needed_nodes(app, client, &reply.endpoint).await;
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
         for partial in nodes.iter().filter_map(describe_partial) {
@@ -430,6 +432,16 @@ async fn add(app: &App, client: &Client, request: AddNodesRequest) -> Result<(),
         }
         Ok(())
     })
+}
+
+/// Warns if a change of the members has left a rekey pending, so that a restart needs certain nodes.
+/// The node at `endpoint` has applied the change.
+async fn warn_of_needed_nodes(app: &App, client: &Client, endpoint: &Endpoint) {
+    let Ok(client) = client.at(endpoint) else { return };
+    let Ok(status) = client.status(StatusRequest { local_only: true }).await else { return };
+    if let Some(needs) = status.value.restart_readiness.as_ref().and_then(describe_needed_nodes) {
+        app.print_warning(&format!("{needs}. Next: {NEEDED_NODES_REMEDY}."));
+    }
 }
 
 /// The status of `nodes`, once those that open by themselves have done so, or after a short time.

@@ -6,11 +6,13 @@
 mod commit;
 mod custody;
 mod operators;
+mod restart;
 mod roots;
 mod shares;
 
 pub use self::commit::*;
 pub use self::custody::{Custody, ShareFacts};
 pub use self::operators::*;
+pub use self::restart::*;
 pub use self::roots::*;
 pub use self::shares::*;

@@ -7,6 +7,7 @@ use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
 use conclave_proto::v1::{BackupState, JournalStatus, NodeStatus, RestartReadiness, SealedCause};
 use conclave_seal::RaftId;
 use conclave_seal::restart_readiness::{Evidence, assess};
+use conclave_seal::rules::{self, RestartNeeds};
 use conclave_store::{ReadError, View, Write, public};
 use prost::Message;
 
@@ -27,11 +28,14 @@ impl HostedDomain {
         nodes: &[NodeStatus],
     ) -> Result<Option<RestartReadiness>, ReadError> {
         let Some(operator) = self.operator_key()? else { return Ok(None) };
-        let Some(dealing) = self.share_epochs()?.map(|epochs| epochs.complete) else {
-            return Ok(None);
-        };
+        let Some(epochs) = self.share_epochs()? else { return Ok(None) };
         let Some(roster) = self.known_roster()? else { return Ok(None) };
         let members = roster.share_holders();
+        let needs = rules::restart_needs(&epochs, members.iter().map(|it| RaftId(it.raft_id)));
+        let RestartNeeds { count, among } = needs.unwrap_or_default();
+        let needed = members.iter().filter(|member| among.contains(&RaftId(member.raft_id)));
+        // With a member that has no share of the complete dealing, only the newest one is certain.
+        let dealing = if count == 0 { &epochs.complete } else { epochs.newest() };
         let holder = |member: &Member| {
             let raft_id = RaftId(member.raft_id);
             Some((raft_id, member.name.clone(), dealing.holder(raft_id)?.acknowledged?))
@@ -80,7 +84,13 @@ impl HostedDomain {
                 None if has_backup => readiness.backup_ms,
                 None => 0,
             });
-        Ok(Some(RestartReadiness { journal: Some(journal), restorable_until_ms, ..readiness }))
+        Ok(Some(RestartReadiness {
+            journal: Some(journal),
+            restorable_until_ms,
+            nodes_needed: u32::try_from(count).unwrap_or(u32::MAX),
+            nodes_needed_among: needed.map(|member| member.name.clone()).collect(),
+            ..readiness
+        }))
     }
 
     fn read_journal_progress(&self) -> Result<(JournalStatus, Option<SaveProgress>), ReadError> {
