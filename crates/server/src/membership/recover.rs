@@ -73,9 +73,13 @@ pub(crate) async fn recover_with_shares(
     check_region(hosted)?;
     let (operator, shares) = combine_operator_shares(hosted, submitted)?;
     record_or_defer_event(hosted, procedure.event(vec![Step::Begin.to_parameter()])).await;
-    let record = hosted.seal().operator_record().cloned();
-    let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
-    let Some((number, newest_root)) = roots.as_ref().and_then(|roots| roots.last()) else {
+    // The plan in the newest share file may never have been committed, and may lack the root key
+    // of the applied records.
+    let planned = hosted.seal().operator_record().cloned();
+    let records = [hosted.operator_key().ok().flatten(), planned].into_iter().flatten();
+    let roots: BTreeMap<EpochNumber, Key> =
+        records.flat_map(|record| operator.unwrap_roots(hosted.domain_id(), &record)).collect();
+    let Some((number, newest_root)) = roots.last_key_value() else {
         return Err(precondition("the records of this node have no root key for these operators"));
     };
     let number = *number;
@@ -83,7 +87,7 @@ pub(crate) async fn recover_with_shares(
     warn!(epoch = %number, "opening with operator shares alone");
     // Start with the newest root key, whose share authenticates the disk. Older root keys may have
     // leaked.
-    for (epoch, root) in roots.unwrap_or_default().into_iter().rev() {
+    for (epoch, root) in roots.into_iter().rev() {
         // Any attacker can encrypt a root key to the operators and plant the key on a stopped
         // node's disk. So require evidence from the identity key, which derives from the operator
         // key: a signature in the share file, or the identity key itself in the decrypted records.
