@@ -22,7 +22,7 @@ pub use crate::labels::Binding;
 /// The maximum number of root keys at a time: the old key and the new key during a dealing, and the
 /// key of an abandoned dealing. Without current records, a node cannot tell an abandoned dealing
 /// from a new dealing.
-const ROOTS_MAX: usize = 3;
+pub const ROOTS_MAX: usize = 3;
 /// The length of an epoch number and a MAC, in bytes.
 const SLOT_LEN: usize = 8 + 32;
 

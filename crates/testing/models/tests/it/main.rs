@@ -4,4 +4,5 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod early_commit;
+mod rekey;
 mod search;
