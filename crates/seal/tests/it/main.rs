@@ -12,6 +12,7 @@ mod hybrid_move;
 mod joining;
 mod keyring;
 mod operators;
+mod pending;
 mod placement;
 mod recovery;
 mod restart_readiness;

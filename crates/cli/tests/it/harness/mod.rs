@@ -292,11 +292,14 @@ impl Cluster {
         self.restarted.insert(id.to_owned(), child);
     }
 
+    pub fn share_dir(&self, id: &str) -> PathBuf {
+        let domains = self.node(id).data_dir.join("domains");
+        std::fs::read_dir(domains).unwrap().next().unwrap().unwrap().path().join("shares")
+    }
+
     /// The shares of the root key on a node's disk, by epoch.
     pub fn shares_of(&self, id: &str) -> BTreeSet<u64> {
-        let domains = self.node(id).data_dir.join("domains");
-        let domain = std::fs::read_dir(domains).unwrap().next().unwrap().unwrap().path();
-        let files = std::fs::read_dir(domain.join("shares")).unwrap();
+        let files = std::fs::read_dir(self.share_dir(id)).unwrap();
         let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
         // Temporary files have non-numeric names.
         names.filter_map(|name| name.parse().ok()).collect()

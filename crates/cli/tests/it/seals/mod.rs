@@ -3,6 +3,7 @@
 mod hardening;
 mod hsm;
 pub mod kms;
+mod lockouts;
 mod memory;
 mod operators;
 mod self_tests;
