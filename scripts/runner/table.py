@@ -100,6 +100,13 @@ STEPS = [
         "the tests with the mark `long`",
     ),
     Check(
+        "models",
+        "CONCLAVE_FULL_BOUNDS=1 test_threads=$(nproc) run_tests soak --success-output final"
+        " --filterset 'package(conclave-models) - test(planted)'",
+        "the models of our own protocols, with their full bounds",
+        uses_binary=False,
+    ),
+    Check(
         "neighbours",
         'test_threads="$((3 * $(nproc)))" run_tests both neighbours::table::',
         "each neighbour of a node against each way to fail",
