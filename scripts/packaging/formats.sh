@@ -22,6 +22,9 @@ copy_payload() {
   cp --archive "$work/payload" "$1"
 }
 
+# The version for dpkg and rpm. Both sort 1.2.3~dev before 1.2.3, so that the release replaces a development build.
+package_version() { echo "${version/-/\~}"; }
+
 # Debian and Ubuntu restart services after upgrades with needrestart, and RHEL has the program in EPEL.
 add_needrestart_rule() {
   install -D -m 644 scripts/packaging/files/needrestart.conf "$1/etc/needrestart/conf.d/conclave.conf"
@@ -39,7 +42,7 @@ make_deb() {
   echo /etc/needrestart/conf.d/conclave.conf >"$root/DEBIAN/conffiles"
   cat >"$root/DEBIAN/control" <<END
 Package: conclave
-Version: $version-$revision
+Version: $(package_version)-$revision
 Architecture: $architecture
 Maintainer: $maintainer
 Installed-Size: $size_kib
@@ -54,7 +57,7 @@ END
   add_deb_script prerm remove /usr/lib/conclave/before-removal
   add_deb_script postrm remove '[ ! -d /run/systemd/system ] || systemctl daemon-reload'
   dpkg-deb --root-owner-group -Zgzip "-z$gzip_level" --build "$root" \
-    "$finished/conclave_$version-${revision}_$architecture.deb" >/dev/null
+    "$finished/conclave_$(package_version)-${revision}_$architecture.deb" >/dev/null
 }
 
 # add_deb_script NAME ACTION COMMAND
@@ -75,7 +78,7 @@ make_rpm() {
   # The argument of a scriptlet is the number of versions that stay installed: 0 at a removal.
   cat >"$work/rpm/conclave.spec" <<END
 Name: conclave
-Version: $version
+Version: $(package_version)
 Release: $revision
 Summary: $summary
 License: Apache-2.0

@@ -50,6 +50,7 @@ SOURCES = every(
     "scripts/docs/figures test",
     "scripts/year/run test",
     "scripts/packaging/tests/signature",
+    "scripts/packaging/tests/versions",
 )
 RUNNER_TESTS = "python3 -m unittest discover --start-directory scripts/runner/tests --top-level-directory scripts"
 DOC_TESTS = "checks_cargo test --workspace --doc --locked --profile checks --quiet"
