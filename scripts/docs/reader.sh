@@ -38,6 +38,13 @@ unseal() { read_start_codes "$1" && conclave operator unseal --endpoints "$(endp
 
 restart() { for node; do on "$node" systemctl restart conclave && unseal "$node" || return; done; }
 
+# accept_stand_in BASELINE: lets `doctor --after` accept the stand-in for the next version beside a development build.
+# The stand-in is made from the same sources, which `doctor` cannot know.
+accept_stand_in() {
+  local problem='{code: "mixed-dev-builds", subject: "", severity: "warning", message: "the stand-in", next_step: ""}'
+  jq ".problems += [$problem]" "$1" >"$1.new" && mv "$1.new" "$1"
+}
+
 # Stops a server, and empties its data directory.
 wipe() { on "$1" 'systemctl stop conclave; rm -rf /var/lib/conclave'; }
 

@@ -3,7 +3,7 @@
 //! The limits equal the limits in `docs/monitoring/alerts.yml`. An impostor can write any text into
 //! the status of a sealed node, so no next step contains text from the status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use conclave_pki::Expiry;
@@ -23,6 +23,7 @@ use super::quotas::check_quotas;
 use super::recovery_key::check_recovery_key;
 use super::restart_readiness::{NEEDED_NODES_REMEDY, describe_needed_nodes};
 use super::status::{EMPTY_NODE_ADVICE, has_quorum};
+use super::versions::{self, check_versions};
 use crate::account::CallerAccount;
 use crate::text::{utc, utc_secs};
 
@@ -62,7 +63,7 @@ const CHECKS: [(&str, Check); 14] = [
     ("nodes", |seen, problems| check_nodes(&seen.status, problems)),
     (PLACEMENT, |seen, problems| problems.extend(check_placement(&seen.status))),
     ("replicas", check_replicas),
-    ("versions", check_versions),
+    (versions::CHECK, |seen, problems| problems.extend(check_versions(&seen.status))),
     (CERTIFICATES, check_certificates),
     ("disks", check_disks),
     ("clocks", |seen, problems| problems.extend(check_clocks(&seen.status, &seen.time_ms))),
@@ -146,16 +147,6 @@ fn check_replicas(Observation { status, .. }: &Observation, problems: &mut Vec<P
         let next =
             "keep all disks, and run `conclave audit verify`. Replace the nodes of the minority";
         problems.push(Problem::failure(Code::ReplicasDiffer, what, message, next));
-    }
-}
-
-fn check_versions(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
-    let nodes = || status.nodes.iter().filter(|node| !node.version.is_empty());
-    if nodes().map(|node| node.version_with_commit()).collect::<BTreeSet<_>>().len() > 1 {
-        let versions: Vec<_> =
-            nodes().map(|node| format!("{} {}", node.id, node.version_with_commit())).collect();
-        let message = format!("the nodes run different versions: {}", versions.join(", "));
-        problems.push(Problem::warning(Code::MixedVersions, "", message, "finish the upgrade"));
     }
 }
 

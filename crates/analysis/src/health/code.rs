@@ -40,6 +40,7 @@ codes! {
     ZoneLossStopsDomain = "zone-loss-stops-domain",
     ReplicasDiffer = "replicas-differ",
     MixedVersions = "mixed-versions",
+    MixedDevBuilds = "mixed-dev-builds",
     CertificateExpiry = "certificate-expiry",
     CaExpiry = "ca-expiry",
     ClientCertificateExpiry = "client-certificate-expiry",

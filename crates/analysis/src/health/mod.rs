@@ -18,6 +18,7 @@ pub mod recovery_key;
 mod report;
 pub mod restart_readiness;
 mod status;
+pub mod versions;
 
 pub use access_keys::check_access_keys;
 pub use advice::{advise_sealed, cause_of, explain_no_quorum, find_outdated_reporter};

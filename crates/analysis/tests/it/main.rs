@@ -18,3 +18,4 @@ mod services;
 mod summaries;
 mod teams;
 mod usage;
+mod versions;

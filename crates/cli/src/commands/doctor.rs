@@ -10,7 +10,7 @@ use clap::Args;
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::health::{
     Baseline, Code, Observation, Problem, Report, Severity, find_outdated_reporter,
-    restart_readiness, run_checks,
+    restart_readiness, run_checks, versions,
 };
 use conclave_input::{Limit, read_text};
 use conclave_inspect::health::{check_history, check_policies};
@@ -68,6 +68,8 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         let gap = "the nodes, shares and backups, which only the first account can see";
         report.checks.push(("cluster", Vec::new()));
         report.not_checked.insert("cluster", gap.to_owned());
+    } else if let Some(gap) = versions::find_unidentified_builds(&seen.status) {
+        report.not_checked.insert(versions::CHECK, gap);
     }
     if let Some(path) = &args.before {
         write_baseline(&Baseline::new(&seen.status, &report.problems()), path)?;

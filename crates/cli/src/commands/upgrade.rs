@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal};
 
 use clap::Subcommand;
+use conclave_analysis::health::versions::is_development_build;
 use conclave_client::Client;
 use conclave_kms::access::deny_meaning;
 use conclave_proto::v1::{
@@ -131,6 +132,10 @@ fn show_status(app: &App, status: &StatusResponse) -> Result<(), CliError> {
         writeln!(out, "{}", table(["NODE", "STATE", "VERSION", "SUPPORTS LEVEL"], rows))?;
         writeln!(out, "The domain has feature level {feature_level}.")?;
         writeln!(out, "A node can run any version that supports level {feature_level}.")?;
+        if nodes.iter().any(is_development_build) {
+            let page = "docs/compatibility.md#development-builds";
+            writeln!(out, "But only earlier releases may run beside a development build: {page}")?;
+        }
         match next {
             Some(next) => writeln!(
                 out,
