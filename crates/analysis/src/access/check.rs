@@ -74,7 +74,8 @@ pub fn check_policy(
     checked
 }
 
-/// Plans the folder for an empty domain, which validates every request of `conclave apply`.
+/// Plans the folder for an empty domain at the newest feature level, which validates every request
+/// of `conclave apply`.
 pub fn try_plan(
     mut manifest: Manifest,
     mut account: Option<String>,
@@ -98,7 +99,7 @@ pub fn try_plan(
             account: account.unwrap_or_else(|| "0".repeat(12)),
         },
         account: place,
-        feature_level: Feature::AwsDenies.level(),
+        feature_level: Feature::LEVEL_MAX,
         now_ms,
         caller: String::new(),
         node_region: String::new(),

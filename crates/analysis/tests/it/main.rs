@@ -8,6 +8,7 @@ mod advice;
 mod aliases;
 mod common;
 mod disaster_advice;
+mod folder_check;
 mod history;
 mod month;
 mod one_call;
