@@ -7,10 +7,15 @@
 //! | `CONCLAVE_SEED=N` | only N |
 //!
 //! A seed that has begun runs to its end, so a search can exceed its time by the length of a seed.
+//! [`Levels`] gives each seed its feature level.
+
+mod levels;
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+pub use self::levels::Levels;
 
 /// Searches derive other numbers from a seed by shifts and products, which must not overflow.
 const SEED_MAX: u64 = 1 << 40;
