@@ -3,14 +3,13 @@
 use conclave_audit::packed::is_packed;
 use conclave_kms::Request;
 use conclave_proto::Feature;
-use conclave_store::feature_level;
 
 use crate::common::{Service, caller, encrypt};
 use crate::every_request::every_request;
 
 #[test]
 fn entries_are_packed_only_from_their_level_on_and_keep_every_fact() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::PackedEntries);
     let key = service.key("alias/a");
     let ciphertext = service.encrypt(&key, b"x");
     let decide = |service: &mut Service, principal: &str, request: &Request| {
@@ -19,11 +18,10 @@ fn entries_are_packed_only_from_their_level_on_and_keep_every_fact() {
         let entry = service.keyring.decrypt_entry(&audit).unwrap().entry;
         (is_packed(plaintext.expose()), audit.ciphertext.len(), entry)
     };
-    service.store.write(vec![feature_level::raise_to(Feature::PackedEntries.level() - 1)]);
     let request = encrypt("alias/a", b"x").try_into().unwrap();
     let before = ["uma", "aud"].map(|principal| decide(&mut service, principal, &request));
 
-    service.store.write(vec![feature_level::raise_to(Feature::PackedEntries.level())]);
+    service.raise_to(Feature::PackedEntries.level());
     for (principal, (was_packed, long, entry)) in ["uma", "aud"].into_iter().zip(before) {
         let (is_packed, short, same) = decide(&mut service, principal, &request);
         assert_eq!((was_packed, is_packed, same), (false, true, entry));

@@ -95,8 +95,7 @@ fn malformed_names_ids_and_operators_are_refused() {
 
 #[test]
 fn below_the_level_there_is_no_account_and_no_txn_names_one() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level() - 1)]);
+    let mut service = Service::before(Feature::Accounts);
     let refused = service.call("olga", new_account("team", TEAM));
     assert_eq!(outcome(refused), "UnsupportedOperationException");
     assert_eq!(list_accounts(&mut service), []);
@@ -154,10 +153,10 @@ fn of_two_concurrent_requests_for_a_name_an_id_a_prefix_or_a_quota_one_conflicts
 
 #[test]
 fn a_name_from_before_the_upgrade_cannot_slip_past_a_new_account() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::Accounts);
     let caller = service.caller("olga");
     let late = service.decide(&caller, &new_principal("team.x", &[]).try_into().unwrap());
-    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level())]);
+    service.raise_to(Feature::Accounts.level());
     service.must("olga", new_account("team", TEAM));
     assert!(matches!(service.store.commit(late.body, service.now_ms), Outcome::Conflict { .. }));
 }

@@ -13,7 +13,7 @@ use conclave_kms::access::{BuiltInRole, Settings, built_in_role};
 use conclave_kms::identity::IdentityChange;
 use conclave_kms::{AccountRefusal, Refusal, Request};
 use conclave_proto::{Feature, audit, v1};
-use conclave_store::{Outcome, feature_level};
+use conclave_store::Outcome;
 
 use crate::authorization::identity::{terms, trust};
 use crate::common::{CallResult, PRINCIPALS, Service};
@@ -99,9 +99,7 @@ pub(crate) fn plan_of(role: &str, subject: &str) -> v1::RequestTrustPlanRequest 
 }
 
 fn new_service() -> Service {
-    let mut service = Service::with_default_settings();
-    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level())]);
-    service
+    Service::with_default_settings()
 }
 
 /// A domain with the accounts `team` and `shop`.

@@ -15,8 +15,6 @@ use crate::stored_keys::fixtures as stored_keys;
 /// `team.app` and `shop.app` have a role that allows everything on the keys of `team`.
 fn with_suspensions() -> Service {
     let mut service = with_teams();
-    assert!(service.call("olga", suspend("team")).entry.reason.contains("needs feature level 17"));
-    service.store.write(vec![feature_level::raise_to(Feature::Suspensions.level())]);
     let keys = format!("arn:aws:kms:eu:{TEAM}:key/*");
     let policy =
         json!({ "Statement": { "Effect": "Allow", "Action": "*", "Resource": ["*", keys] } });
@@ -55,6 +53,15 @@ fn list_all(service: &mut Service, mut request: v1::ListAccountsRequest) -> Vec<
         let Some(marker) = page.next_marker else { return all };
         request.marker = marker;
     }
+}
+
+#[test]
+fn a_suspension_needs_its_feature_level() {
+    let mut service = Service::before(Feature::Suspensions);
+    add_staffed_account(&mut service, "team", TEAM);
+    assert!(service.call("olga", suspend("team")).entry.reason.contains("needs feature level 17"));
+    service.raise_to(Feature::Suspensions.level());
+    service.must("olga", suspend("team"));
 }
 
 #[test]

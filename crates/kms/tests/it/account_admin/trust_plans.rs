@@ -11,7 +11,6 @@ const WAITS: &str = "needs a second person";
 
 fn with_terms() -> Service {
     let mut service = with_people();
-    service.store.write(vec![feature_level::raise_to(Feature::TrustPlans.level())]);
     service.set_trust_terms("two-person", &[], "pod:").reply.unwrap();
     service
 }

@@ -18,7 +18,6 @@ pub(super) fn policy(action: &str) -> String {
 /// Each account has the role `app`, and marked people. The issuer `k8s` has no terms for trusts.
 pub(super) fn with_people() -> Service {
     let mut service = with_teams();
-    service.store.write(vec![feature_level::raise_to(Feature::TrustTerms.level())]);
     assert_eq!(
         service.set_trust_terms("two-person", &[], "").reply.unwrap_err(),
         MarkRefusal::NotInTerms.into()

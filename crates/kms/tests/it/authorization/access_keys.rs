@@ -3,7 +3,7 @@
 use conclave_input::time::DAY_MS;
 use conclave_kms::{AccessKeyId, Caller, Request, find_access_key};
 use conclave_proto::{Feature, v1};
-use conclave_store::{Outcome, feature_level};
+use conclave_store::Outcome;
 
 use crate::common::{CallResult, NOW_MS, Service, caller};
 use crate::import_helpers::send;
@@ -111,10 +111,16 @@ fn use_key(service: &mut Service, key: &v1::CreateAccessKeyResponse) -> CallResu
 }
 
 #[test]
+fn a_lifetime_needs_its_feature_level() {
+    let mut service = Service::before(Feature::ExpiringAccessKeys);
+    assert!(set_days(&mut service, Some(2)).entry.reason.contains("needs feature level 16"));
+    service.raise_to(Feature::ExpiringAccessKeys.level());
+    set_days(&mut service, Some(2)).reply.unwrap();
+}
+
+#[test]
 fn only_a_new_key_expires_and_no_setting_or_restore_moves_its_expiry() {
     let mut service = Service::new();
-    assert!(set_days(&mut service, Some(2)).entry.reason.contains("needs feature level 16"));
-    service.store.write(vec![feature_level::raise_to(Feature::ExpiringAccessKeys.level())]);
     let older = create(&mut service, "uma").unwrap();
     set_days(&mut service, Some(2)).reply.unwrap();
     // The request of a client that does not know the field.

@@ -65,7 +65,6 @@ impl Service {
 #[test]
 fn a_signature_ends_with_its_certificate() {
     let (mut service, _, request) = with_approvers();
-    service.store.write(vec![conclave_store::feature_level::raise_to(5)]);
     let id = service.get_approved("uma", request.clone()).id;
     let listed = service.call("aud", v1::ListCertificatesRequest::default()).reply.unwrap();
     let v1::CertificateInfo { name, serial, .. } =

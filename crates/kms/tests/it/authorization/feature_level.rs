@@ -3,7 +3,8 @@
 use conclave_kms::access::MEMBER_REGION;
 use conclave_kms::{decide_blocking, find_policy_changes};
 use conclave_proto::Feature;
-use conclave_store::{Outcome, feature_level};
+use conclave_seeds::Levels;
+use conclave_store::Outcome;
 
 use super::*;
 use crate::common::encrypt;
@@ -31,22 +32,16 @@ fn grant(key: &str, grantee: &str) -> v1::CreateGrantRequest {
     }
 }
 
-impl Service {
-    fn finalize(&mut self) {
-        self.store.write(vec![feature_level::raise_to(Feature::AwsDenies.level())]);
-    }
-}
-
 #[test]
 fn a_decision_under_the_old_meaning_does_not_outlive_the_raise() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::AwsDenies);
     let key = service.key("");
     service.must("ada", deny_role(&key, "key-user"));
     assert_eq!(service.outcome("uma", encrypt(&key, b"x")), "ok");
     let caller = service.caller("uma");
     let plan = service.decide(&caller, &encrypt(&key, b"x").try_into().unwrap());
     assert!(plan.reply.is_ok());
-    service.finalize();
+    service.raise_to(Feature::AwsDenies.level());
     assert!(matches!(service.store.commit(plan.body, service.now_ms), Outcome::Conflict { .. }));
     let mut denied = service.call("uma", encrypt(&key, b"x"));
     assert_eq!(denied.reply.unwrap_err().name(), DENIED);
@@ -63,7 +58,7 @@ fn a_decision_under_the_old_meaning_does_not_outlive_the_raise() {
 
 #[test]
 fn the_scan_finds_every_changing_statement_on_every_page() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::AwsDenies);
     let mut expected = Vec::new();
     for number in 0..120 {
         let (key, name) = (service.key(""), format!("r{number}"));
@@ -93,11 +88,11 @@ fn the_scan_finds_every_changing_statement_on_every_page() {
 
 #[test]
 fn a_grant_for_a_role_with_a_path_serves_the_role() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::RolePaths);
     let key = service.key("");
     let refusal = service.call("ada", grant(&key, "team/auditor")).reply.unwrap_err();
     assert!(refusal.message().contains("upgrade finalize"), "{refusal:?}");
-    service.finalize();
+    service.raise_to(Feature::LEVEL_MAX);
     let created = service.call("ada", grant(&key, "team/auditor")).reply.unwrap();
     let grant_id = v1::CreateGrantResponse::try_from(created).unwrap().grant_id;
     assert_eq!(service.outcome("aud", encrypt(&key, b"x")), "ok");
@@ -119,7 +114,6 @@ fn a_grant_for_a_role_with_a_path_serves_the_role() {
 #[test]
 fn a_path_gets_no_grantee_past_a_condition() {
     let mut service = Service::new();
-    service.finalize();
     let key = service.key("");
     for (operator, listed, refused, accepted) in [
         ("ArnEquals", "auditor", "x/auditor", "auditor/x"),
@@ -136,35 +130,37 @@ fn a_path_gets_no_grantee_past_a_condition() {
 
 #[test]
 fn a_deny_for_the_region_of_the_member_applies_at_every_level() {
-    let mut service = Service::new();
-    let key = service.key("");
-    let condition = json!({ "StringEquals": { "conclave:NodeRegion": "virginia" } });
-    service.must("ada", key_policy(&key, "Deny", "kms:Encrypt", condition));
-    assert_eq!(service.outcome("uma", encrypt(&key, b"x")), "ok");
-    let (store, caller) = (service.store.clone(), service.caller("uma"));
-    let mut ctx = service.ctx(&store, &caller);
-    ctx.member_region = Some("virginia");
-    let plan = decide_blocking(&mut ctx, &encrypt(&key, b"x").try_into().unwrap()).unwrap();
-    assert_eq!(plan.reply.unwrap_err().name(), DENIED);
-    let entry = service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
-    assert!(
-        entry.checks[0]
-            .values
-            .iter()
-            .any(|it| it.key == MEMBER_REGION && it.values == ["virginia"])
-    );
+    for level in Levels::all().iter() {
+        let mut service = Service::at_level(level);
+        let key = service.key("");
+        let condition = json!({ "StringEquals": { "conclave:NodeRegion": "virginia" } });
+        service.must("ada", key_policy(&key, "Deny", "kms:Encrypt", condition));
+        assert_eq!(service.outcome("uma", encrypt(&key, b"x")), "ok");
+        let (store, caller) = (service.store.clone(), service.caller("uma"));
+        let mut ctx = service.ctx(&store, &caller);
+        ctx.member_region = Some("virginia");
+        let plan = decide_blocking(&mut ctx, &encrypt(&key, b"x").try_into().unwrap()).unwrap();
+        assert_eq!(plan.reply.unwrap_err().name(), DENIED);
+        let entry = service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
+        assert!(
+            entry.checks[0]
+                .values
+                .iter()
+                .any(|it| it.key == MEMBER_REGION && it.values == ["virginia"])
+        );
+    }
 }
 
 /// The previous release cannot parse a policy with an action that matches nothing it knows.
 #[test]
 fn a_role_names_a_new_action_only_from_the_level_of_the_action() {
-    let mut service = Service::new();
+    let mut service = Service::at_level(1);
     service.add_holder(
         "old",
         json!({ "Effect": "Allow", "Action": "conclave:Put*", "Resource": "*" }),
     );
     for (level, expected) in [(2, "MalformedPolicyDocumentException"), (3, "ok")] {
-        service.store.write(vec![conclave_store::feature_level::raise_to(level)]);
+        service.raise_to(level);
         for (name, element, action) in [
             ("a", "Action", "conclave:PutResidencyRules"),
             ("b", "NotAction", "conclave:*residency*"),

@@ -8,8 +8,9 @@ use crate::every_request::every_request;
 use conclave_kms::{
     Action, AdminAction, AdminStep, DecideError, Refusal, Request, Response, decide_blocking,
 };
+use conclave_proto::Feature;
 use conclave_proto::{audit, v1};
-use conclave_store::{FailedGuard, Kind, Outcome, RecordId, View, Write};
+use conclave_store::{ChildSet, FailedGuard, Kind, Outcome, RecordId, View, Write};
 
 /// An independent copy of the role table: o operator, a key administrator, i key importer, u key
 /// user, x auditor.
@@ -222,13 +223,21 @@ fn role_by_action() {
 /// By design, only the contents of a page are unguarded.
 #[test]
 fn every_read_record_is_a_guard_that_holds() {
-    let mut service = Service::new();
+    // Only below the newest level can the record of the level change.
+    for level in [Feature::LEVEL_MAX, Feature::LEVEL_MAX - 1, 1] {
+        check_guards(level);
+    }
+}
+
+fn check_guards(level: u32) {
+    let mut service = Service::at_level(level);
     let key = service.key("alias/a");
     let ciphertext = service.encrypt(&key, b"x");
     let mut requests = every_request(&key, "alias/a", &ciphertext);
     requests.extend(every_request(NO_KEY, "alias/none", b"not a ciphertext"));
     requests.extend(every_request(NO_KEY, NO_KEY, &ciphertext));
     let mut tried = 0;
+    let mut faults = Vec::new();
     for request in &requests {
         for principal in ["olga", "ada", "ivy", "uma", "aud", "nobody"] {
             let caller = service.caller(principal);
@@ -243,7 +252,7 @@ fn every_read_record_is_a_guard_that_holds() {
             if request.needs_read_index() {
                 read.retain(|id| plan.body.guards.contains_key(id));
             }
-            if request.is_mutation() {
+            if request.is_mutation() || !plan.body.writes.is_empty() {
                 // The transaction encrypts with the keyring, so the keyring's record counts as
                 // read.
                 read.insert(RecordId::singleton(Kind::DomainKeys));
@@ -251,16 +260,33 @@ fn every_read_record_is_a_guard_that_holds() {
             // An absent hold must have no guard, whose kind would stop an older node. No hold can
             // begin after a decision, and `client_hold.rs` tests the guard on a present hold.
             read.remove(&RecordId::singleton(Kind::ClientHold));
-            // So would a guard on the index of accounts. `account_admin` tests the races with it.
-            read.remove(&RecordId::singleton(Kind::AccountIndex));
+            // Most requests have none on the index of accounts. `account_admin` tests those races.
+            let index = RecordId::singleton(Kind::AccountIndex);
+            if !Feature::Accounts.is_in(level) || !plan.body.guards.contains_key(&index) {
+                read.remove(&index);
+            }
             let guarded: BTreeSet<_> = plan.body.guards.keys().copied().collect();
-            assert_eq!(read, guarded, "{principal} {request:?}");
+            // CreateAccount reads only the names of principals, which never change, and guards their set.
+            let names = ChildSet::new(RecordId::singleton(Kind::Domain), Kind::Principal);
+            let is_name = |id: &RecordId| {
+                request.action() == Action::CreateAccount
+                    && id.kind() == Kind::Principal
+                    && plan.body.unchanged_sets.contains_key(&names)
+            };
+            read.retain(|id| guarded.contains(id) || !is_name(id));
+            let differing = read.symmetric_difference(&guarded);
+            faults.extend(
+                differing.map(|id| {
+                    format!("{principal} {request:?}: {id} is read: {}", read.contains(id))
+                }),
+            );
             assert!(!guarded.is_empty());
             // No decision reads this mark, and each write replaces the whole mark.
             let mark = conclave_store::newest_key_version::write(store.applied());
             for write in plan.body.writes.iter().filter(|write| **write != mark) {
                 let id = write.record;
-                assert!(guarded.contains(&id), "{request:?} writes {id} unread");
+                let is_unread = !guarded.contains(&id) && !is_name(&id);
+                faults.extend(is_unread.then(|| format!("{request:?} writes {id} unread")));
             }
             assert!(matches!(
                 service.store.clone().commit(plan.body.clone(), service.now_ms),
@@ -270,8 +296,9 @@ fn every_read_record_is_a_guard_that_holds() {
                 let mut changed = store.clone();
                 let blob = b"another blob, or one where none was".to_vec();
                 changed.write(vec![match id.kind() {
+                    Kind::FeatureLevel if level == Feature::LEVEL_MAX => continue,
                     // The store ignores a write that does not raise the level.
-                    Kind::FeatureLevel => conclave_store::feature_level::raise_to(2),
+                    Kind::FeatureLevel => conclave_store::feature_level::raise_to(level + 1),
                     _ => Write::put(id, blob),
                 }]);
                 let outcome = changed.commit(plan.body.clone(), service.now_ms);
@@ -283,6 +310,7 @@ fn every_read_record_is_a_guard_that_holds() {
             }
         }
     }
+    assert!(faults.is_empty(), "at level {level}: {faults:#?}");
     assert!(tried > 300, "{tried}");
 }
 

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use conclave_kms::access::BuiltInRole;
 use conclave_kms::{Action, AwsEnum, KeySpec, KeyUsage};
-use conclave_store::{FEATURE_LEVEL, feature_level};
 
 use super::*;
 use crate::common::created;
@@ -183,7 +182,6 @@ impl Probe {
 /// A domain with the principal `all`, who has every built-in role.
 fn new_service() -> Service {
     let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(FEATURE_LEVEL)]);
     service.add_principal("all", &BuiltInRole::ALL.map(BuiltInRole::name));
     service
 }

@@ -8,7 +8,7 @@ use crate::common::{NOW_MS, encrypt};
 
 #[test]
 fn a_use_is_written_once_in_ten_minutes_and_never_conflicts() {
-    let (mut service, uma) = (new_service(), client("uma"));
+    let (mut service, uma) = (Service::new(), client("uma"));
     let key = service.key("");
     let conflicts = service.decide_early(&uma, encrypt(&key, b"x"));
     assert!(service.works(&uma));
@@ -27,7 +27,7 @@ fn a_use_is_written_once_in_ten_minutes_and_never_conflicts() {
 
 #[test]
 fn the_certificate_of_a_removed_principal_is_not_listed_as_valid() {
-    let (mut service, uma) = (new_service(), client("uma"));
+    let (mut service, uma) = (Service::new(), client("uma"));
     assert!(service.works(&uma));
     service.call("olga", v1::DeletePrincipalRequest { name: "uma".into() }).reply.unwrap();
     assert_eq!(service.listed(&uma).state, "principal-removed");
@@ -35,7 +35,7 @@ fn the_certificate_of_a_removed_principal_is_not_listed_as_valid() {
 
 #[test]
 fn uses_without_a_txn_are_recorded_in_batches_and_only_once() {
-    let mut service = new_service();
+    let mut service = Service::new();
     let certificates: Vec<_> = (0..50).map(|_| client("prometheus")).collect();
     let mut record = |mut seen: Vec<Arc<Identity>>| {
         for txns in 0.. {

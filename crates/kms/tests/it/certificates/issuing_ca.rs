@@ -8,7 +8,7 @@ fn state(service: &mut Service) -> String {
 
 #[test]
 fn a_ca_needs_k_fresh_approvals_of_its_exact_terms() {
-    let mut service = new_service();
+    let mut service = Service::new();
     assert_refused(service.call_with(&client("uma"), renewal()), "no active issuing CA");
     let chain = service.new_ca_certificate(true);
     let approved = service.enabling(&chain, 0);

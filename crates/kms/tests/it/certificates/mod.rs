@@ -24,20 +24,14 @@ use conclave_pki::issuing::IssuingChain;
 use conclave_proto::{Feature, audit, seal, v1};
 use conclave_seal::approval;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_store::{Outcome, feature_level};
+use conclave_store::Outcome;
 
 use crate::common::certificates::{ROOT, client, identity, new_request, sign_ca, start};
 use crate::common::{CallResult, Service};
 
-fn new_service() -> Service {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
-    service
-}
-
 /// A domain whose CA renews clients and nodes for an hour.
 fn with_ca() -> Service {
-    let mut service = new_service();
+    let mut service = Service::new();
     service.enable_new_ca();
     service
 }

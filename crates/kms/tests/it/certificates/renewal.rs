@@ -93,7 +93,7 @@ fn an_open_node_renews_with_the_same_hosts_and_region() {
 
 #[test]
 fn a_ca_for_clients_renews_no_node() {
-    let mut service = new_service();
+    let mut service = Service::new();
     let chain = service.new_ca_certificate(false);
     let error = Request::try_from(service.enabling(&chain, 3_600)).unwrap_err();
     assert!(error.message().contains("serverAuth"), "{error}");
@@ -125,7 +125,7 @@ fn the_key_of_the_ca_alone_makes_no_accepted_certificate() {
         assert_denied(Service::new().present(&forged), "has no record");
     }
     assert_eq!(service.inventory().len(), entries);
-    assert_denied(new_service().present(&genuine), "has no record");
+    assert_denied(Service::new().present(&genuine), "has no record");
 }
 
 #[test]

@@ -197,8 +197,7 @@ fn the_second_factor_stays() {
 
 #[test]
 fn it_needs_its_feature_level() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::ReplacementTokens.level() - 1)]);
+    let mut service = Service::before(Feature::ReplacementTokens);
     service.enable_new_ca();
     let early = service.call_with(&client("olga"), replacement_request("uma"));
     assert_denied(early, "needs feature level 9");

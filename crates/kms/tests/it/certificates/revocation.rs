@@ -11,7 +11,7 @@ use crate::every_request::every_request;
 
 #[test]
 fn a_revoked_certificate_is_denied_everything_and_the_principal_goes_on() {
-    let mut service = new_service();
+    let mut service = Service::new();
     let key = service.key("");
     let (leaked, other) = (service.seen("uma"), service.seen("uma"));
     let conflicts = service.decide_early(&leaked, encrypt(&key, b"x"));
@@ -34,7 +34,7 @@ fn a_revoked_certificate_is_denied_everything_and_the_principal_goes_on() {
 
 #[test]
 fn an_unseen_serial_needs_a_confirmation() {
-    let (mut service, unseen) = (new_service(), client("uma"));
+    let (mut service, unseen) = (Service::new(), client("uma"));
     assert_refused(service.call("olga", revoke(&unseen)), "has not seen");
     let serial = unseen.serial().to_uppercase();
     let request = v1::RevokeCertificateRequest { allow_unseen: true, serial, ..revoke(&unseen) };
@@ -45,8 +45,7 @@ fn an_unseen_serial_needs_a_confirmation() {
 
 #[test]
 fn below_the_level_no_txn_names_a_new_kind_and_none_commits_after_the_raise() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level() - 1)]);
+    let mut service = Service::before(Feature::Certificates);
     let (key, operator) = (service.key(""), client("olga"));
     for request in every_request(&key, &key, b"x") {
         let caller = service.holder(&operator);
@@ -58,7 +57,7 @@ fn below_the_level_no_txn_names_a_new_kind_and_none_commits_after_the_raise() {
     assert_refused(service.call("olga", revoke(&operator)), "feature level 5");
 
     let conflicts = service.decide_early(&client("uma"), encrypt(&key, b"x"));
-    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level())]);
+    service.raise_to(Feature::Certificates.level());
     assert!(conflicts(&mut service), "the decision has no guard on the family");
 }
 
@@ -69,9 +68,9 @@ fn new_access_key(service: &mut Service, certificate: &Arc<Identity>) -> String 
 
 #[test]
 fn access_keys_end_with_their_certificate_and_older_keys_are_listed() {
-    let (mut service, first) = (Service::new(), client("uma"));
+    let (mut service, first) = (Service::before(Feature::Certificates), client("uma"));
     let older = new_access_key(&mut service, &first);
-    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level())]);
+    service.raise_to(Feature::LEVEL_MAX);
     service.enable_new_ca();
     let (renewed, other) = (service.renew(&first), service.seen("uma"));
     let conflicts = service

@@ -121,7 +121,7 @@ fn nobody_is_asked_for_a_token_without_an_issuing_ca_or_a_certificate() {
     let mut retired = with_rule();
     retired.call("olga", v1::RetireIssuingCaRequest {}).reply.unwrap();
     for (mut service, request) in
-        [(new_service(), replacement_request("uma")), (retired, token_request("shop"))]
+        [(Service::new(), replacement_request("uma")), (retired, token_request("shop"))]
     {
         assert_denied(service.call_with(&client("olga"), request.clone()), "no active issuing CA");
         service.enable_new_ca();
@@ -185,8 +185,7 @@ fn only_terms_that_name_a_rule_change_the_rule() {
 
 #[test]
 fn the_rule_waits_for_its_feature_level() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::EnrolmentRule.level() - 1)]);
+    let mut service = Service::before(Feature::EnrolmentRule);
     service.enable_new_ca();
     assert_refused(service.choose_enrolment("two-person"), "needs feature level 8");
     let ca: v1::GetIssuingCaResponse = service.call("aud", v1::GetIssuingCaRequest {}).response();

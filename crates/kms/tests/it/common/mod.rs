@@ -14,11 +14,11 @@ use conclave_kms::{
     Cache, Caller, DomainInfo, Plan, Refusal, Request, RequestContext, Response, decide_blocking,
     encode_principal, replay,
 };
-use conclave_proto::{audit, record, v1};
+use conclave_proto::{Feature, audit, record, v1};
 use conclave_seal::{
     DomainInitInput, Keyring, OperatorShareText, OperatorSplit, RecoveryKind, init_domain,
 };
-use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
+use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write, feature_level};
 use prost::Message;
 
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
@@ -54,9 +54,27 @@ pub(crate) struct CallResult {
 }
 
 impl Service {
-    /// A service without the deletion protection, so tests can use a key and then delete the key.
+    /// A service at the newest feature level, like every new domain. It lacks the deletion
+    /// protection, so tests can use a key and then delete the key.
     pub(crate) fn new() -> Self {
-        Self::with_default_settings().without_deletion_protection()
+        Self::at_level(Feature::LEVEL_MAX)
+    }
+
+    /// Like [`Self::new`], for searches and for the tests of gates and of old data.
+    pub(crate) fn at_level(level: u32) -> Self {
+        Self::of_domain_at_level("eu", 1, level).without_deletion_protection()
+    }
+
+    /// The highest level that lacks `feature`.
+    pub(crate) fn before(feature: Feature) -> Self {
+        Self::at_level(feature.level() - 1)
+    }
+
+    /// Finalizes an upgrade. The store would ignore a level that is not higher.
+    #[track_caller]
+    pub(crate) fn raise_to(&mut self, level: u32) {
+        assert!(level > self.store.feature_level(), "the domain has level {level} already");
+        self.store.write(vec![feature_level::raise_to(level)]);
     }
 
     pub(crate) fn without_deletion_protection(self) -> Self {
@@ -76,6 +94,10 @@ impl Service {
 
     /// The `seed` determines the domain id.
     pub(crate) fn of_domain(name: &str, seed: u64) -> Self {
+        Self::of_domain_at_level(name, seed, Feature::LEVEL_MAX)
+    }
+
+    pub(crate) fn of_domain_at_level(name: &str, seed: u64, level: u32) -> Self {
         let mut entropy = SeededEntropy::from_number(seed);
         let enrolment = HpkePrivateKey::generate(&mut entropy).public().as_bytes().to_vec();
         let input = DomainInitInput {
@@ -92,11 +114,12 @@ impl Service {
                 conclave_seal::SealKind::Operator,
             )],
             split: OperatorSplit::new(2, 3).unwrap(),
-            recovery: RecoveryKind::X25519,
+            recovery: RecoveryKind::at_level(level),
             now_ms: NOW_MS,
             creator: "olga".to_owned(),
         };
-        let domain_init = init_domain(&input, &mut entropy).unwrap();
+        let mut domain_init = init_domain(&input, &mut entropy).unwrap();
+        domain_init.writes.extend(feature_level::initial_write([level]));
         let mut store = MemoryStore::new(domain_init.keyring.domain().0);
         store.write(domain_init.writes);
         let mut service = Self {

@@ -10,8 +10,8 @@ use conclave_kms::xks::XksCaller;
 use conclave_kms::{AccessKeyId, Action, Caller, Refusal, Request, Scope, find_access_key};
 use conclave_pki::Identity;
 use conclave_proto::link::SyncKeyRequest;
-use conclave_proto::{Feature, v1};
-use conclave_store::{MemoryStore, feature_level};
+use conclave_proto::v1;
+use conclave_store::MemoryStore;
 use serde_json::json;
 
 use super::base32::decode_totp_secret;
@@ -101,7 +101,6 @@ impl Trial {
             CredentialKind::LinkedDomain => with_message_from_link(),
             _ => (Service::new(), None),
         };
-        service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
         add_staffed_account(&mut service, "team", TEAM);
         let key =
             created(service.call(&setting.name("ada"), v1::CreateKeyRequest::default())).key_id;

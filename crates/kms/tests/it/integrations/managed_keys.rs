@@ -1,10 +1,10 @@
 //! Services and their managed keys.
 
 use conclave_kms::{Request, Response};
-use conclave_proto::v1;
+use conclave_proto::{Feature, v1};
 use conclave_store::{Kind, Outcome, View};
 
-use super::{assert_refused, at_level};
+use super::assert_refused;
 use crate::common::{Service, create_alias, decrypt, encrypt};
 use crate::import_helpers::{describe, send};
 
@@ -20,7 +20,7 @@ fn remove() -> v1::RemoveServiceRequest {
 
 /// `uma` is the service, and `other` has the same role.
 fn registered(principal: &str) -> Service {
-    let mut service = at_level(6);
+    let mut service = Service::new();
     service.set_principal("other", "key-user");
     service.call("olga", register(principal)).reply.unwrap();
     service
@@ -158,7 +158,7 @@ fn a_service_and_a_deletion_of_its_key_exclude_each_other_in_any_order() {
 
 #[test]
 fn mistakes_are_named() {
-    let mut service = at_level(6);
+    let mut service = Service::new();
     assert_refused(service.call("olga", register("umma")), "umma");
     assert_refused(service.call("olga", register("role/nobody")), "nobody");
     assert_refused(service.call("olga", remove()), "no service s3");
@@ -170,7 +170,7 @@ fn mistakes_are_named() {
 
 #[test]
 fn below_the_level_no_txn_names_the_new_record() {
-    let mut service = at_level(5);
+    let mut service = Service::before(Feature::ManagedKeys);
     assert_refused(service.call("olga", register("uma")), "feature level 6");
     let caller = service.caller("uma");
     let plan = service.decide(&caller, &encrypt(ALIAS, b"x").try_into().unwrap());

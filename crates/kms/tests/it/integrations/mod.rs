@@ -5,16 +5,8 @@ mod transit;
 mod transit_versions;
 mod xks;
 
-use conclave_store::feature_level;
-
-use crate::common::{CallResult, Service};
+use crate::common::CallResult;
 use crate::import_helpers::refusal_text;
-
-fn at_level(level: u32) -> Service {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(level)]);
-    service
-}
 
 #[track_caller]
 fn assert_refused(result: CallResult, part: &str) {

@@ -5,9 +5,9 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use conclave_crypto::{Key, Secret};
 use conclave_kms::ciphertext::{self, Envelope, Header};
 use conclave_kms::{KeyId, KeySpec, KeyUsage, Request};
-use conclave_proto::v1;
+use conclave_proto::{Feature, v1};
 
-use super::{assert_refused, at_level};
+use super::assert_refused;
 use crate::common::{CallResult, Service, decrypt, pairs};
 use crate::import_helpers::{AES, ImportParams, create_key, describe, send};
 
@@ -44,7 +44,7 @@ fn prepare(service: &mut Service, cipher: &str, derived: bool) -> v1::ImportTran
 }
 
 fn moved(cipher: &str, derived: bool, ignores_context: bool) -> (Service, String) {
-    let mut service = at_level(6);
+    let mut service = Service::new();
     let request =
         v1::ImportTransitKeyRequest { ignores_context, ..prepare(&mut service, cipher, derived) };
     service.call("ivy", request.clone()).reply.unwrap();
@@ -127,10 +127,10 @@ fn re_encrypt_makes_only_ciphertexts_that_decrypt() {
 
 #[test]
 fn a_wrong_import_changes_nothing() {
-    let mut service = at_level(5);
+    let mut service = Service::before(Feature::TransitImport);
     let good = prepare(&mut service, "aes256-gcm96", false);
     assert_refused(service.call("ivy", good.clone()), "feature level 6");
-    service.store.write(vec![conclave_store::feature_level::raise_to(6)]);
+    service.raise_to(Feature::TransitImport.level());
     let short = v1::ImportTransitKeyRequest { cipher: "aes128-gcm96".to_owned(), ..good.clone() };
     assert_refused(service.call("ivy", short), "16");
     for number in [0, 3, 100] {

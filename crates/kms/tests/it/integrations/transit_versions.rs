@@ -6,7 +6,7 @@ use conclave_proto::{Feature, v1};
 use conclave_store::Outcome;
 use serde_json::json;
 
-use super::{assert_refused, at_level};
+use super::assert_refused;
 use crate::common::{ACCOUNT, Service, create_alias, created, update_alias};
 use crate::import_helpers::{self, ImportParams, import};
 
@@ -24,8 +24,7 @@ fn create_version(service: &mut Service, alias: &str) -> String {
 }
 
 /// A transit key with two versions, and the id of the latest.
-fn rotated(level: u32) -> (Service, String) {
-    let mut service = at_level(level);
+fn rotated(mut service: Service) -> (Service, String) {
     create_version(&mut service, OLD);
     let latest = create_version(&mut service, "alias/transit/app/-v2");
     service.call("ada", create_alias(NAME, &latest)).reply.unwrap();
@@ -70,7 +69,7 @@ fn restrictions(key: &str) -> [(Request, &'static str); 5] {
 #[test]
 fn each_restriction_of_the_name_stops_an_old_version_at_once() {
     for position in 0..restrictions("00000000-0000-4000-8000-000000000000").len() {
-        let (mut service, latest) = rotated(Feature::TransitVersions.level());
+        let (mut service, latest) = rotated(Service::new());
         let old_id = service.id_of(OLD);
         let user = service.caller("uma");
         let under_way = service.decide(&user, &mac(OLD).try_into().unwrap());
@@ -90,7 +89,7 @@ fn each_restriction_of_the_name_stops_an_old_version_at_once() {
 
 #[test]
 fn a_destroyed_transit_key_leaves_no_working_version() {
-    let (mut service, latest) = rotated(Feature::TransitVersions.level());
+    let (mut service, latest) = rotated(Service::new());
     service.call("ada", deletion(&latest)).reply.unwrap();
     service.now_ms += 7 * DAY_MS;
     service.run_due_actions(service.now_ms);
@@ -99,7 +98,7 @@ fn a_destroyed_transit_key_leaves_no_working_version() {
 
 #[test]
 fn an_imported_version_works_before_its_name_exists_but_not_for_a_waiting_period() {
-    let mut service = at_level(Feature::TransitVersions.level());
+    let mut service = Service::new();
     let key =
         import_helpers::create_key(&mut service, KeySpec::Hmac256, KeyUsage::GenerateVerifyMac);
     let request = ImportParams::new(&mut service, &key, "RSAES_OAEP_SHA_256").request(&[7; 32]);
@@ -112,7 +111,7 @@ fn an_imported_version_works_before_its_name_exists_but_not_for_a_waiting_period
 
 #[test]
 fn the_policy_of_the_name_protects_the_aliases_of_the_versions() {
-    let (mut service, latest) = rotated(Feature::TransitVersions.level());
+    let (mut service, latest) = rotated(Service::new());
     let other = create_version(&mut service, "alias/other");
     let administrator = service.caller("ada");
     let policy = put_policy(&latest, &[("Allow", "kms:*"), ("Deny", "kms:*Alias")]);
@@ -124,7 +123,7 @@ fn the_policy_of_the_name_protects_the_aliases_of_the_versions() {
 
 #[test]
 fn an_old_version_is_retired_by_itself() {
-    let (mut service, _) = rotated(Feature::TransitVersions.level());
+    let (mut service, _) = rotated(Service::new());
     let old_id = service.id_of(OLD);
     service.call("ada", deletion(&old_id)).reply.unwrap();
     assert_refused(service.call("uma", mac(OLD)), "is pending deletion");
@@ -133,7 +132,7 @@ fn an_old_version_is_retired_by_itself() {
 
 #[test]
 fn below_the_level_all_nodes_treat_a_version_as_any_key() {
-    let (mut service, key_id) = rotated(Feature::TransitVersions.level() - 1);
+    let (mut service, key_id) = rotated(Service::before(Feature::TransitVersions));
     service.call("ada", v1::DisableKeyRequest { key_id }).reply.unwrap();
     service.call("uma", mac(OLD)).reply.unwrap();
 }

@@ -2,9 +2,9 @@
 
 use conclave_kms::xks::XksCaller;
 use conclave_kms::{AccessKeyId, Request, Response};
-use conclave_proto::v1;
+use conclave_proto::{Feature, v1};
 
-use super::{assert_refused, at_level};
+use super::assert_refused;
 use crate::common::{CallResult, Service, created, decrypt, encrypt};
 use crate::import_helpers::send;
 
@@ -25,7 +25,7 @@ fn key_for_s3() -> v1::CreateKeyRequest {
 
 #[test]
 fn a_condition_sees_the_service_of_aws() {
-    let mut service = at_level(6);
+    let mut service = Service::new();
     let key = created(service.call("ada", key_for_s3())).key_id;
     assert!(encrypt_via(&mut service, &key, "s3").reply.is_ok());
     assert_refused(encrypt_via(&mut service, &key, "ebs"), "AccessDenied");
@@ -34,7 +34,7 @@ fn a_condition_sees_the_service_of_aws() {
 
 #[test]
 fn decrypt_opens_no_ciphertext_of_aws() {
-    let mut service = at_level(6);
+    let mut service = Service::new();
     let key = service.key("");
     let Ok(Response::XksEncrypt { parts, .. }) = encrypt_via(&mut service, &key, "").reply else {
         panic!()
@@ -48,7 +48,7 @@ fn decrypt_opens_no_ciphertext_of_aws() {
 
 #[test]
 fn an_access_key_has_the_form_that_aws_demands() {
-    let mut service = at_level(6);
+    let mut service = Service::new();
     for _ in 0..20 {
         let request = v1::CreateAccessKeyRequest { nonce: vec![1; 16], for_xks: true };
         let key: v1::CreateAccessKeyResponse = send(&mut service, "uma", request).unwrap();
@@ -62,7 +62,7 @@ fn an_access_key_has_the_form_that_aws_demands() {
 
 #[test]
 fn nothing_that_an_older_node_cannot_read_is_stored_below_the_level() {
-    let mut service = at_level(5);
+    let mut service = Service::before(Feature::Xks);
     assert_refused(service.call("ada", key_for_s3()), "XksViaService needs feature level 6");
     let policies = [("p".to_owned(), ONLY_S3.replace(r#""Principal": "*", "#, ""))].into();
     let role = v1::CreateRoleRequest { name: "aws".to_owned(), policies, ..Default::default() };

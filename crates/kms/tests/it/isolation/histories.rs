@@ -7,11 +7,12 @@
 //!
 //! [`Seeds`] has the variables that choose other seeds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::SeededEntropy;
 use conclave_kms::{Caller, Refusal, Request, Response};
-use conclave_seeds::Seeds;
+use conclave_proto::Feature;
+use conclave_seeds::{Levels, Seeds};
 use conclave_store::MemoryStore;
 use prost::Message;
 
@@ -30,9 +31,12 @@ const PAIRS: [[Team; 2]; 2] = [[PAY, SHOP], [FIRST, PAY]];
 
 #[test]
 fn no_request_of_one_account_changes_a_response_in_another() {
-    let seeds = Seeds::from_env(0..HISTORIES);
-    let mut search = Search::new();
+    let levels = Levels::having(Feature::Accounts);
+    let seeds = Seeds::from_env((0..HISTORIES).chain(levels.older_seeds()));
+    let mut searches = BTreeMap::new();
     for seed in seeds.iter() {
+        let level = levels.draw(seed);
+        let search = searches.entry(level).or_insert_with(|| Search::new(level));
         // For the keys of each account, either their owner names the other account, or the reverse.
         let in_keys = [seed & 2 == 0, seed & 4 == 0];
         let namings = [0, 1].map(|at| Naming { in_keys: in_keys[at], in_roles: !in_keys[1 - at] });
@@ -40,16 +44,20 @@ fn no_request_of_one_account_changes_a_response_in_another() {
             panic!("CONCLAVE_SEED={seed}: {difference}");
         }
     }
+    if !seeds.expects_coverage() {
+        return;
+    }
     // Requests that all fail for trivial reasons would prove nothing.
-    assert!(!seeds.expects_coverage() || search.succeeded.len() >= 35, "{:?}", search.succeeded);
+    let succeeded = &searches[&Feature::LEVEL_MAX].succeeded;
+    assert!(succeeded.len() >= 35, "{succeeded:?}");
     for wanted in ["AddTrust", "Approve", "RequestTrustPlan", "in a session"] {
-        assert!(!seeds.expects_coverage() || search.succeeded.contains(wanted), "{wanted}");
+        assert!(succeeded.contains(wanted), "{wanted}");
     }
 }
 
 #[test]
 fn the_search_sees_the_other_account_once_both_name_each_other() {
-    let mut search = Search::new();
+    let mut search = Search::new(Feature::LEVEL_MAX);
     let both = Naming { in_keys: true, in_roles: true };
     for pair in 0..2 {
         assert!((0..12).any(|seed| search.run(2 * seed + pair, [both; 2]).is_err()));
@@ -74,8 +82,13 @@ struct History {
 }
 
 impl Search {
-    fn new() -> Self {
-        let service = three_teams_with_terms();
+    fn new(level: u32) -> Self {
+        let mut service = add_teams(Service::at_level(level));
+        if Feature::TrustTerms.is_in(level) {
+            service = add_terms(service);
+        } else {
+            service.put_issuer("k8s", &[1]);
+        }
         Self {
             start: service.store.clone(),
             start_ms: service.now_ms,

@@ -5,8 +5,7 @@ mod completeness;
 mod histories;
 mod moves;
 
-use conclave_proto::{Feature, v1};
-use conclave_store::feature_level;
+use conclave_proto::v1;
 use serde_json::{Value, json};
 
 use crate::common::{ACCOUNT, Service};
@@ -68,8 +67,10 @@ fn create_principal(name: String, role: &str) -> v1::CreatePrincipalRequest {
 
 /// A domain with three accounts, each with the same staff.
 fn three_teams() -> Service {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::StoredKeys.level())]);
+    add_teams(Service::new())
+}
+
+fn add_teams(mut service: Service) -> Service {
     service.must("olga", create_principal("otto".to_owned(), "operator"));
     for team in [PAY, SHOP] {
         let request = v1::CreateAccountRequest {
@@ -92,10 +93,8 @@ fn three_teams() -> Service {
     service
 }
 
-/// The same, with the marked people `olga` and `otto` in each account, who approve its trusts.
-fn three_teams_with_terms() -> Service {
-    let mut service = three_teams();
-    service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
+/// Marks the people `olga` and `otto` in each account, and lets them approve its trusts.
+fn add_terms(mut service: Service) -> Service {
     service.enable_new_ca();
     let terms = service.terms_with_people(&[
         "olga",

@@ -5,12 +5,6 @@ use crate::common::{create_alias, created, encrypt};
 
 const PAY: &str = "222222222222";
 
-fn with_accounts() -> Service {
-    let mut service = Service::with_journal("follow");
-    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level())]);
-    service
-}
-
 /// Creates the account `pay`, in which `pay.kim` manages and uses keys.
 fn create_account(service: &mut Service, id: &str) {
     let operators = vec!["pay.a".to_owned(), "pay.b".to_owned()];
@@ -38,45 +32,46 @@ fn create_key(service: &mut Service) -> v1::KeyMetadata {
 
 #[test]
 fn a_missing_account_comes_back_empty_and_under_a_free_name() {
-    for (name, is_name_taken) in [("pay", false), ("restored-222222222222", true)] {
-        let mut service = with_accounts();
-        let first = service.key("alias/app");
-        service.save_keys();
-        let start = service.store.clone();
-        if is_name_taken {
-            create_account(&mut service, "333333333333");
-        }
-        let backup = std::mem::replace(&mut service.store, start);
+    at_each_level(|level| {
+        for (name, is_name_taken) in [("pay", false), ("restored-222222222222", true)] {
+            let mut service = Service::at_level(level).with_journal("follow");
+            let first = service.key("alias/app");
+            service.save_keys();
+            let start = service.store.clone();
+            if is_name_taken {
+                create_account(&mut service, "333333333333");
+            }
+            let backup = std::mem::replace(&mut service.store, start);
 
-        create_account(&mut service, PAY);
-        let key = create_key(&mut service);
-        let encrypted = service.call("pay.kim", encrypt(&key.arn, b"x")).reply.unwrap();
-        let ciphertext = v1::EncryptResponse::try_from(encrypted).unwrap().ciphertext_blob;
-        let entries = service.save_keys();
-        assert_eq!(service.restore_key(&backup, &entries), "Created +1 disabled");
+            create_account(&mut service, PAY);
+            let key = create_key(&mut service);
+            let encrypted = service.call("pay.kim", encrypt(&key.arn, b"x")).reply.unwrap();
+            let ciphertext = v1::EncryptResponse::try_from(encrypted).unwrap().ciphertext_blob;
+            let entries = service.save_keys();
+            assert_eq!(service.restore_key(&backup, &entries), "Created +1 disabled");
 
-        assert_eq!(service.id_of("alias/app"), first);
-        for outsider in ["ada", "pay.kim"] {
-            assert!(service.call(outsider, enable(&key.arn)).reply.is_err(), "{outsider}");
+            assert_eq!(service.id_of("alias/app"), first);
+            for outsider in ["ada", "pay.kim"] {
+                assert!(service.call(outsider, enable(&key.arn)).reply.is_err(), "{outsider}");
+            }
+            let operator = format!("{name}.new");
+            let user = format!("{name}.kim");
+            let repair =
+                v1::AddAccountOperatorRequest { name: name.into(), operator: operator.clone() };
+            service.must("olga", repair);
+            add_user(&mut service, &operator, &user);
+            service.must(&user, enable(&key.arn));
+            service.must(&user, decrypt(&ciphertext));
+            service.must(&user, encrypt("alias/app", b"x"));
         }
-        let operator = format!("{name}.new");
-        let user = format!("{name}.kim");
-        let repair =
-            v1::AddAccountOperatorRequest { name: name.into(), operator: operator.clone() };
-        service.must("olga", repair);
-        add_user(&mut service, &operator, &user);
-        service.must(&user, enable(&key.arn));
-        service.must(&user, decrypt(&ciphertext));
-        service.must(&user, encrypt("alias/app", b"x"));
-    }
+    });
 }
 
 #[test]
 fn a_backup_from_before_accounts_gets_the_key_once_the_recovery_has_raised_its_level() {
-    let mut service = Service::with_journal("require");
+    let mut service = Service::before(Feature::Accounts).with_journal("require");
     let mut backup = service.store.clone();
-    let raise = || vec![feature_level::raise_to(Feature::Accounts.level())];
-    service.store.write(raise());
+    service.raise_to(KEYS_ONLY_LEVEL);
     create_account(&mut service, PAY);
     let key = create_key(&mut service);
     // The txn has room for the account and for all aliases.
@@ -91,7 +86,7 @@ fn a_backup_from_before_accounts_gets_the_key_once_the_recovery_has_raised_its_l
     let request = service.restore_requests(&entries).remove(0);
     let preview = request.preview(&backup, &service.keyring, None).unwrap().unwrap();
     assert_eq!(preview.missing_account.as_deref(), Some(PAY));
-    backup.write(raise());
+    backup.write(vec![conclave_store::feature_level::raise_to(KEYS_ONLY_LEVEL)]);
     let restored = service.restore_keys(&backup, &entries).remove(0).unwrap();
     assert_eq!(restored, preview);
     let listed: v1::ListKeysResponse =
@@ -101,16 +96,18 @@ fn a_backup_from_before_accounts_gets_the_key_once_the_recovery_has_raised_its_l
 
 #[test]
 fn the_key_of_a_removed_account_is_skipped() {
-    let mut service = with_accounts();
-    create_account(&mut service, PAY);
-    let start = service.store.clone();
-    for name in ["pay.kim", "pay.b", "pay.a"] {
-        service.must("pay.a", v1::DeletePrincipalRequest { name: name.into() });
-    }
-    service.must("olga", v1::RemoveAccountRequest { name: "pay".into() });
-    let backup = std::mem::replace(&mut service.store, start);
-    create_key(&mut service);
-    let entries = service.save_keys();
-    let [result] = service.restore_keys(&backup, &entries).try_into().unwrap();
-    assert!(result.unwrap_err().message().contains(PAY));
+    at_each_level(|level| {
+        let mut service = Service::at_level(level).with_journal("follow");
+        create_account(&mut service, PAY);
+        let start = service.store.clone();
+        for name in ["pay.kim", "pay.b", "pay.a"] {
+            service.must("pay.a", v1::DeletePrincipalRequest { name: name.into() });
+        }
+        service.must("olga", v1::RemoveAccountRequest { name: "pay".into() });
+        let backup = std::mem::replace(&mut service.store, start);
+        create_key(&mut service);
+        let entries = service.save_keys();
+        let [result] = service.restore_keys(&backup, &entries).try_into().unwrap();
+        assert!(result.unwrap_err().message().contains(PAY));
+    });
 }

@@ -2,8 +2,8 @@
 
 use conclave_kms::{Request, Response};
 use conclave_proto::record::{Backups, JournalRestores};
-use conclave_proto::{Feature, v1};
-use conclave_store::{Kind, Write, feature_level, public};
+use conclave_proto::v1;
+use conclave_store::{Kind, Write, public};
 use prost::Message;
 
 use super::{record_of, set_mode};
@@ -11,15 +11,9 @@ use crate::common::Service;
 
 const DAY_MS: u64 = 86_400_000;
 
-fn continuous(mut service: Service, mode: &str) -> Service {
-    service.store.write(vec![feature_level::raise_to(Feature::ContinuousBackup.level())]);
-    service.call("olga", set_mode(mode)).reply.unwrap();
-    service
-}
-
 #[test]
 fn only_waiting_material_has_a_marker_and_a_recovery_releases_it_under_require() {
-    let mut service = continuous(Service::new(), "follow");
+    let mut service = Service::new().with_journal("follow");
     service.key("");
     assert_eq!(service.backlog(), [0, 0]);
 
@@ -28,13 +22,14 @@ fn only_waiting_material_has_a_marker_and_a_recovery_releases_it_under_require()
     assert_eq!(service.backlog(), [2, 2]);
     service.as_node(&Request::release_saved_key(record_of(Kind::Unsaved, &saved))).reply.unwrap();
     assert_eq!([&saved, &unsaved].map(|key| service.key_line(key)), ["Enabled v1", "Creating v1"]);
-    assert!(service.save_keys().is_empty(), "the changes have the records");
+    assert!(service.unsaved().entries.is_empty(), "the changes have the records");
+    service.save_keys();
     assert_eq!((service.backlog(), &*service.key_line(&unsaved)), ([0, 0], "Enabled v1"));
 }
 
 #[test]
 fn a_key_from_before_a_recovery_counts_as_used_until_then() {
-    let mut service = continuous(Service::with_default_settings(), "follow");
+    let mut service = Service::with_default_settings().with_journal("follow");
     let old = service.key("");
     service.now_ms += 100 * DAY_MS;
     let recovery_ms = service.now_ms;

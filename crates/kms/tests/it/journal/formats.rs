@@ -35,7 +35,7 @@ fn golden_journal_records() {
 
 #[test]
 fn an_entry_has_the_blobs_of_the_disk_and_opens_only_unchanged() {
-    let mut service = Service::with_journal("follow");
+    let mut service = Service::at_level(KEYS_ONLY_LEVEL).with_journal("follow");
     service.key("alias/a");
     service.key("alias/b");
     let [entry, other] = service.save_keys().try_into().unwrap();

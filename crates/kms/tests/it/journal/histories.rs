@@ -5,6 +5,9 @@
 //! 3. Under `require`, the repository decrypts every ciphertext of generated material.
 //! 4. The use of a saved version never waits for the repository.
 //!
+//! With continuous backup, a restore replays the saved changes, and must reach the keys of the last
+//! object. With the journal of 0.4, it adds the saved keys to the backup.
+//!
 //! [`Seeds`] has the variables that choose other seeds.
 
 use std::collections::BTreeSet;
@@ -15,7 +18,7 @@ use conclave_kms::journal::{JournalMode, RestoreEffect, read_settings};
 use conclave_kms::{KeySpec, KeyUsage, Plan};
 use conclave_proto::RefusalCause;
 use conclave_seeds::Seeds;
-use conclave_store::Outcome;
+use conclave_store::{Outcome, SavedChange};
 
 use super::*;
 use crate::common::encrypt;
@@ -41,6 +44,9 @@ struct History<'a> {
     backup: MemoryStore,
     /// The entries that `backup` does not cover.
     entries: Vec<JournalEntry>,
+    /// With continuous backup: the saved changes since `backup`, and the state after the last one.
+    changes: Vec<SavedChange>,
+    saved_state: MemoryStore,
     /// All material that was ever written to the repository.
     written: Materials,
     /// The material that was generated or released under a lower mode.
@@ -57,27 +63,71 @@ struct History<'a> {
     seen: &'a mut BTreeMap<String, u64>,
 }
 
+/// The domain in which the histories of one feature level begin.
+struct Start {
+    service: Service,
+    store: MemoryStore,
+    now_ms: u64,
+    imports: [v1::ImportKeyMaterialRequest; 3],
+}
+
 #[test]
 fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
     let seeds = Seeds::from_env((0..10).chain([RARE_SEED]));
-    let mut service = Service::with_journal("follow");
-    let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let params = ImportParams::new(&mut service, &key, AES);
-    let imports = [1, 2, 3].map(|byte| params.request(&[byte; 32]));
-    let start = service.store.clone();
-    let start_ms = service.now_ms;
+    let levels = Levels::having(Feature::KeyJournal);
+    let mut starts = BTreeMap::new();
     let mut seen = BTreeMap::new();
     for seed in seeds.iter() {
-        service.store = start.clone();
-        service.now_ms = start_ms;
+        // The two kinds of journal share little, so a chosen seed runs with both.
+        let mut chosen = BTreeSet::from([levels.draw(seed)]);
+        if seeds.is_fixed() || seeds.is_single() {
+            chosen.extend([KEYS_ONLY_LEVEL, Feature::LEVEL_MAX]);
+        }
+        for level in chosen {
+            let start = starts.entry(level).or_insert_with(|| Start::new(level));
+            let seen = seen.entry(level).or_default();
+            let ended = catch_unwind(AssertUnwindSafe(|| start.run(seed, seen)));
+            assert!(ended.is_ok(), "CONCLAVE_SEED={seed} repeats this history of level {level}");
+        }
+    }
+    println!("by feature level: {seen:?}");
+    if seeds.expects_coverage() {
+        let common = ["conflict", "decrypted", "protected", "saved", "waited"];
+        for (level, own) in [
+            (Feature::LEVEL_MAX, ["replayed", "released by a restore"]),
+            (KEYS_ONLY_LEVEL, ["Created", "Extended"]),
+        ] {
+            for case in common.into_iter().chain(own) {
+                assert!(seen[&level].get(case) > Some(&3), "level {level} lacks {case}");
+            }
+        }
+    }
+}
+
+impl Start {
+    fn new(level: u32) -> Self {
+        let mut service = Service::at_level(level).with_journal("follow");
+        let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+        let params = ImportParams::new(&mut service, &key, AES);
+        let imports = [1, 2, 3].map(|byte| params.request(&[byte; 32]));
+        service.store.take_changes();
+        Self { store: service.store.clone(), now_ms: service.now_ms, service, imports }
+    }
+
+    fn run(&mut self, seed: u64, seen: &mut BTreeMap<String, u64>) {
+        let service = &mut self.service;
+        service.store = self.store.clone();
+        service.now_ms = self.now_ms;
         service.entropy = SeededEntropy::from_number(seed + 1_000);
         service.requests = 1_000;
         let mut history = History {
-            service: &mut service,
-            imports: &imports,
+            service,
+            imports: &self.imports,
             random: SeededEntropy::from_number(seed),
-            backup: start.clone(),
+            backup: self.store.clone(),
             entries: Vec::new(),
+            changes: Vec::new(),
+            saved_state: self.store.clone(),
             written: Materials::new(),
             unprotected: Materials::new(),
             deleted: Materials::new(),
@@ -85,21 +135,18 @@ fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
             ciphertexts: Vec::new(),
             delayed: Vec::new(),
             saves: Vec::new(),
-            seen: &mut seen,
+            seen,
         };
-        let ended = catch_unwind(AssertUnwindSafe(|| {
-            history.send("olga", set_mode(if seed % 4 == 0 { "follow" } else { "require" }));
-            (0..STEPS).for_each(|_| history.step());
-            history.restore();
-        }));
-        assert!(ended.is_ok(), "CONCLAVE_SEED={seed} repeats this history");
+        history.send("olga", set_mode(if seed.is_multiple_of(4) { "follow" } else { "require" }));
+        (0..STEPS).for_each(|_| history.step());
+        history.restore();
     }
-    println!("{seen:?}");
-    if seeds.expects_coverage() {
-        let cases =
-            ["Created", "Extended", "conflict", "decrypted", "protected", "saved", "waited"];
-        assert!(cases.iter().all(|case| seen.get(*case) > Some(&3)), "{seen:?}");
-    }
+}
+
+/// The material that waits for the journal.
+fn waiting_materials(key: &record::Key) -> Materials {
+    let versions = key.backing_keys.iter().chain(&key.pending).chain(&key.extra);
+    versions.filter(|version| version.unsaved).map(|it| it.id.clone()).collect()
 }
 
 fn materials(key: &record::Key) -> Materials {
@@ -213,7 +260,10 @@ impl History<'_> {
                 self.deleted.extend(&held_before - &held);
             }
             let mut new = &held - &held_before;
-            assert!(new.is_empty() || is_marked || mode == JournalMode::Off, "{id} is not marked");
+            let is_continuous = is_continuous(&self.service.store);
+            let needs_marker = !is_continuous && !new.is_empty() && mode != JournalMode::Off;
+            assert!(is_marked || !needs_marker, "{id} is not marked");
+            assert!(is_marked || waiting_materials(&key).is_empty(), "{id} waits for ever");
             if mode == JournalMode::Off {
                 // The next start of the journal makes a backup due, which has this material.
                 self.written.append(&mut new.clone());
@@ -224,7 +274,11 @@ impl History<'_> {
                 self.unprotected.extend(new);
             }
             if marked.contains(&marker) && !is_marked {
-                assert!(held.is_subset(&self.written), "invariant 1: {id}");
+                let covered = match is_continuous {
+                    true => waiting_materials(&before[&id]),
+                    false => held,
+                };
+                assert!(covered.is_subset(&self.written), "invariant 1: {id}");
                 self.count("saved");
             }
         }
@@ -237,12 +291,20 @@ impl History<'_> {
             self.written
                 .extend(materials(&self.service.decode_key(record, &entry.records[0].blob)));
         }
+        if is_continuous(&self.service.store) {
+            self.changes.extend(self.service.store.take_changes());
+            self.saved_state = self.service.store.clone();
+            self.written.extend(self.keys().values().flat_map(materials));
+        }
         self.saves.extend(self.service.save_requests(&unsaved));
         self.entries.extend(unsaved.entries);
     }
 
     fn back_up(&mut self) {
+        self.service.store.take_changes();
+        self.changes.clear();
         self.backup = self.service.store.clone();
+        self.saved_state = self.backup.clone();
         self.written.extend(self.keys().values().flat_map(materials));
         // The backup has saved its own marked keys.
         self.entries = self.service.unsaved().entries;
@@ -250,8 +312,8 @@ impl History<'_> {
 
     /// The material that a restore can find.
     fn recoverable(&self) -> Materials {
-        let keys = self.backup.list(Kind::Key, None, usize::MAX).into_iter();
-        let backed_up = keys.map(|id| (id, self.backup.blob(&id).unwrap().unwrap().to_vec()));
+        let keys = self.saved_state.list(Kind::Key, None, usize::MAX).into_iter();
+        let backed_up = keys.map(|id| (id, self.saved_state.blob(&id).unwrap().unwrap().to_vec()));
         let saved = self.entries.iter().map(|entry| &entry.records[0]);
         let saved = saved.map(|it| (RecordId::parse(&it.id).unwrap(), it.blob.clone()));
         let keys = backed_up.chain(saved).map(|(id, blob)| self.service.decode_key(id, &blob));
@@ -278,12 +340,44 @@ impl History<'_> {
         self.ciphertexts.push(Ciphertext { key: key.to_owned(), material, blob });
     }
 
-    /// Loses the domain, and continues from the repository. The objects stay for later restores.
+    /// Loses the domain, and continues from the repository.
     fn restore(&mut self) {
         self.delayed.clear();
         self.saves.clear();
         self.used.clear();
         self.service.store = self.backup.clone();
+        if is_continuous(&self.backup) { self.replay_changes() } else { self.add_saved_keys() }
+    }
+
+    /// Ends with the first backup of the new history.
+    fn replay_changes(&mut self) {
+        for change in std::mem::take(&mut self.changes) {
+            self.service.store.replay(&change).unwrap();
+            self.count("replayed");
+        }
+        for kind in [Kind::Key, Kind::KeyPolicy, Kind::Unsaved] {
+            let [replayed, saved] = [&self.service.store, &self.saved_state].map(|store| {
+                let records = store.list(kind, None, usize::MAX).into_iter();
+                Vec::from_iter(records.map(|record| (record, store.digest(&record))))
+            });
+            assert_eq!(replayed, saved, "invariant 2: {kind:?}");
+        }
+        let before = self.keys();
+        for (id, key) in before.iter().filter(|(_, key)| !waiting_materials(key).is_empty()) {
+            let release = Request::release_saved_key(record_of(Kind::Unsaved, id));
+            self.service.as_node(&release).reply.unwrap();
+            let released = self.service.stored_key(id).unwrap();
+            assert_eq!(materials(&released), materials(key), "invariant 2: {id}");
+            assert!(waiting_materials(&released).is_empty(), "invariant 4: {id}");
+            self.count("released by a restore");
+        }
+        self.back_up();
+        self.check_ciphertexts(&before);
+        self.service.store = self.backup.clone();
+    }
+
+    /// The objects stay for later restores.
+    fn add_saved_keys(&mut self) {
         let before = self.keys();
         for result in self.service.restore_keys(&self.backup, &self.entries) {
             let restored = result.unwrap();

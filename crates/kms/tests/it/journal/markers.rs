@@ -1,4 +1,4 @@
-//! The mode, and the life of a marker.
+//! The mode, and the life of a marker. `continuous.rs` has the markers of continuous backup.
 
 use conclave_kms::journal::{JournalMode, OBJECT_KEYS_MAX, read_settings};
 use conclave_kms::{KeySpec, KeyUsage};
@@ -11,14 +11,16 @@ use crate::import_helpers::{AES, ImportParams, create_key, send};
 
 #[test]
 fn only_an_operator_sets_the_mode_and_only_at_the_level() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::KeyJournal);
     let refusal = service.call("olga", set_mode("follow")).reply.unwrap_err();
     assert!(refusal.message().contains("the key journal needs feature level 11"), "{refusal}");
     service.call("olga", set_mode("off")).reply.unwrap();
     assert_eq!(Request::try_from(set_mode("on")).unwrap_err().name(), "ValidationException");
+    service.raise_to(Feature::KeyJournal.level());
     service.start_journal("off");
     service.key("");
     assert_eq!(service.backlog(), [0, 0]);
+    service.raise_to(Feature::LEVEL_MAX);
     assert!(service.call("ada", set_mode("follow")).reply.is_err());
     for (mode, starts) in [("follow", 1), ("follow", 1), ("require", 1), ("off", 1), ("require", 2)]
     {
@@ -30,7 +32,7 @@ fn only_an_operator_sets_the_mode_and_only_at_the_level() {
 
 #[test]
 fn a_policy_can_demand_approvals_for_a_change_of_the_mode() {
-    let mut service = Service::with_journal("require");
+    let mut service = Service::new().with_journal("require");
     let deny = r#"{"Statement": {"Effect": "Deny", "Action": "conclave:SetBackupJournal",
         "Resource": "*", "Condition": {"NumericLessThan": {"conclave:Approvals": 1}}}}"#;
     let policies = [("p".to_owned(), deny.to_owned())].into();
@@ -58,7 +60,7 @@ fn a_policy_can_demand_approvals_for_a_change_of_the_mode() {
 
 #[test]
 fn each_way_to_new_material_marks_the_key_and_no_other_change_does() {
-    let mut service = Service::with_journal("follow");
+    let mut service = Service::at_level(KEYS_ONLY_LEVEL).with_journal("follow");
     let key = service.key("");
     assert_eq!(service.save_keys().len(), 1);
     let imported = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
@@ -94,17 +96,22 @@ fn each_way_to_new_material_marks_the_key_and_no_other_change_does() {
 
 #[test]
 fn a_key_decided_before_the_start_of_the_journal_does_not_commit_unmarked() {
-    let mut service = Service::new();
-    let caller = service.caller("ada");
-    let plan = service.decide(&caller, &v1::CreateKeyRequest::default().try_into().unwrap());
-    assert!(plan.body.guards.keys().all(|record| record.kind() != Kind::Unsaved));
-    service.start_journal("follow");
-    assert!(matches!(service.store.commit(plan.body, service.now_ms), Outcome::Conflict { .. }));
+    at_each_level(|level| {
+        let mut service = Service::at_level(level);
+        let caller = service.caller("ada");
+        let plan = service.decide(&caller, &v1::CreateKeyRequest::default().try_into().unwrap());
+        assert!(plan.body.guards.keys().all(|record| record.kind() != Kind::Unsaved));
+        service.start_journal(if is_continuous(&service.store) { "require" } else { "follow" });
+        assert!(matches!(
+            service.store.commit(plan.body, service.now_ms),
+            Outcome::Conflict { .. }
+        ));
+    });
 }
 
 #[test]
 fn a_rotation_during_a_save_keeps_the_marker_and_its_age() {
-    let mut service = Service::with_journal("follow");
+    let mut service = Service::at_level(KEYS_ONLY_LEVEL).with_journal("follow");
     let since_ms = service.now_ms;
     let rotated = service.key("");
     service.key("");
@@ -120,19 +127,22 @@ fn a_rotation_during_a_save_keeps_the_marker_and_its_age() {
 
 #[test]
 fn a_deposed_leader_confirms_no_object() {
-    let mut service = Service::with_journal("follow");
-    service.key("");
-    service.save_keys();
-    service.key("");
-    let object = record::ConfirmedObject { name: "keys/late".to_owned(), ..Default::default() };
-    let [late] = service.unsaved().save_requests(&object, &Default::default()).try_into().unwrap();
-    assert_eq!(service.as_node(&late).reply.unwrap_err(), Refusal::Conflict);
-    assert_eq!(service.backlog(), [1, 0]);
+    at_each_level(|level| {
+        let mut service = Service::at_level(level).with_journal("require");
+        service.key("");
+        service.save_keys();
+        service.key("");
+        let object = record::ConfirmedObject { name: "keys/late".to_owned(), ..Default::default() };
+        let [late] =
+            service.unsaved().save_requests(&object, &Default::default()).try_into().unwrap();
+        assert_eq!(service.as_node(&late).reply.unwrap_err(), Refusal::Conflict);
+        assert_eq!(service.backlog(), [1, 1]);
+    });
 }
 
 #[test]
 fn a_burst_is_saved_in_pages_and_in_txns_that_fit() {
-    let mut service = Service::with_journal("require");
+    let mut service = Service::at_level(KEYS_ONLY_LEVEL).with_journal("require");
     for number in 0..OBJECT_KEYS_MAX + 1 {
         let caller = service.caller("ada");
         let request =
@@ -157,28 +167,32 @@ fn a_burst_is_saved_in_pages_and_in_txns_that_fit() {
 
 #[test]
 fn the_marker_of_a_destroyed_key_ends_without_an_entry() {
-    let mut service = Service::with_journal("require");
-    let key_id = service.key("");
-    let deletion = v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: Some(7) };
-    service.call("ada", deletion).reply.unwrap();
-    service.now_ms += 7 * 86_400_000;
-    service.run_due_actions(service.now_ms);
-    assert_eq!(service.backlog(), [1, 1]);
-    assert!(service.save_keys().is_empty());
-    assert_eq!(service.backlog(), [0, 0]);
+    at_each_level(|level| {
+        let mut service = Service::at_level(level).with_journal("require");
+        let key_id = service.key("");
+        let deletion = v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: Some(7) };
+        service.call("ada", deletion).reply.unwrap();
+        service.now_ms += 7 * 86_400_000;
+        service.run_due_actions(service.now_ms);
+        assert_eq!(service.backlog(), [1, 1]);
+        assert!(service.save_keys().is_empty());
+        assert_eq!(service.backlog(), [0, 0]);
+    });
 }
 
 #[test]
 fn an_encrypt_has_the_same_guards_in_every_mode() {
-    let mut service = Service::with_journal("off");
-    let key = service.key("");
-    let guards = ["off", "follow", "require"].map(|mode| {
-        service.call("olga", set_mode(mode)).reply.unwrap();
-        let caller = service.caller("uma");
-        let body = service.decide(&caller, &encrypt(&key, b"x").try_into().unwrap()).body;
-        assert!(body.writes.is_empty());
-        body.guards
+    at_each_level(|level| {
+        let mut service = Service::at_level(level).with_journal("off");
+        let key = service.key("");
+        let guards = ["off", "follow", "require"].map(|mode| {
+            service.call("olga", set_mode(mode)).reply.unwrap();
+            let caller = service.caller("uma");
+            let body = service.decide(&caller, &encrypt(&key, b"x").try_into().unwrap()).body;
+            assert!(body.writes.is_empty());
+            body.guards
+        });
+        assert!(guards.iter().all(|it| *it == guards[0]));
+        assert!(guards[0].keys().all(|it| ![Kind::Backups, Kind::Unsaved].contains(&it.kind())));
     });
-    assert!(guards.iter().all(|it| *it == guards[0]));
-    assert!(guards[0].keys().all(|it| ![Kind::Backups, Kind::Unsaved].contains(&it.kind())));
 }

@@ -1,4 +1,7 @@
 //! The key journal, with a list of entries in place of the repository.
+//!
+//! Continuous backup saves every change, and marks only material that waits. The journal of 0.4
+//! marks all new material, and saves only the marked keys. Most tests run with both.
 
 mod accounts;
 mod continuous;
@@ -10,7 +13,7 @@ mod require;
 mod restore;
 mod stored_keys;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_kms::journal::{
     RestoreKey, RestoredKey, SavedKey, UnsavedKeys, read_backlog, read_confirmed_object,
@@ -19,11 +22,47 @@ use conclave_kms::journal::{
 use conclave_kms::{Caller, KeyId, Refusal, Request, Response};
 use conclave_proto::record::{self, JournalEntry};
 use conclave_proto::{Feature, v1};
-use conclave_store::{Kind, MemoryStore, RecordId, View, feature_level};
+use conclave_seeds::Levels;
+use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
 
 use crate::common::{CallResult, Service, decrypt};
 use crate::import_helpers::describe;
+
+/// The feature level of 0.4, whose journal has only keys.
+const KEYS_ONLY_LEVEL: u32 = 14;
+
+/// Runs `test` at the newest feature level, and at that of each release with a journal.
+#[expect(clippy::print_stdout, reason = "the output of a test")]
+fn at_each_level(mut test: impl FnMut(u32)) {
+    for level in Levels::having(Feature::KeyJournal).iter() {
+        println!("at feature level {level}");
+        test(level);
+    }
+}
+
+fn is_continuous(store: &MemoryStore) -> bool {
+    Feature::ContinuousBackup.is_in(store.feature_level())
+}
+
+/// The backlog after new material for one key, which does not wait.
+fn one_unblocked(level: u32) -> [u32; 2] {
+    if Feature::ContinuousBackup.is_in(level) { [0, 0] } else { [1, 0] }
+}
+
+/// The entry that a salvage makes of a key or a stored key. `None` if the record is gone.
+fn salvage_entry(store: &MemoryStore, record: RecordId) -> Option<JournalEntry> {
+    store.digest(&record)?;
+    let parts = [Kind::KeyPolicy, Kind::Alias].map(|kind| store.list(kind, None, usize::MAX));
+    let parts = parts.into_iter().flatten().filter(|it| store.parent(it) == Some(record));
+    let account = store.parent(&record).filter(|parent| parent.kind() == Kind::Account);
+    let read = |id: RecordId| record::JournalRecord {
+        id: id.to_bytes().to_vec(),
+        blob: store.blob(&id).unwrap().unwrap().to_vec(),
+    };
+    let records = [record].into_iter().chain(parts).chain(account);
+    Some(JournalEntry { records: records.map(read).collect() })
+}
 
 fn set_mode(mode: &str) -> v1::SetBackupJournalRequest {
     v1::SetBackupJournalRequest { mode: mode.to_owned(), adopt: false }
@@ -57,14 +96,12 @@ fn restore_line(restored: &RestoredKey) -> String {
 }
 
 impl Service {
-    pub(crate) fn with_journal(mode: &str) -> Self {
-        let mut service = Self::new();
-        service.start_journal(mode);
-        service
+    pub(crate) fn with_journal(mut self, mode: &str) -> Self {
+        self.start_journal(mode);
+        self
     }
 
     pub(crate) fn start_journal(&mut self, mode: &str) {
-        self.store.write(vec![feature_level::raise_to(Feature::KeyJournal.level())]);
         self.call("olga", set_mode(mode)).reply.unwrap();
     }
 
@@ -89,12 +126,19 @@ impl Service {
         unsaved.save_requests(&record::ConfirmedObject { name, ..Default::default() }, &previous)
     }
 
-    /// A round of the leader. Returns the entries of the object.
+    /// A round of the leader. Returns the entries of the object, or those that a salvage takes from
+    /// its changes.
     pub(crate) fn save_keys(&mut self) -> Vec<JournalEntry> {
-        let unsaved = self.unsaved();
+        let mut unsaved = self.unsaved();
+        let writes = self.store.take_changes().into_iter().flat_map(|change| change.writes);
+        let mut changed = BTreeSet::from_iter(writes.map(|write| write.record));
+        changed.retain(|record| matches!(record.kind(), Kind::Key | Kind::StoredKey));
+        unsaved.entries.extend(changed.into_iter().filter_map(|it| salvage_entry(&self.store, it)));
         for request in self.save_requests(&unsaved) {
             self.as_node(&request).reply.unwrap();
         }
+        // The confirmation has only released material that is saved.
+        self.store.take_changes();
         unsaved.entries
     }
 
@@ -104,13 +148,15 @@ impl Service {
         }
     }
 
+    /// As in a recovery from the present store, which only gains if it has continuous backup.
     fn restore_requests(&self, entries: &[JournalEntry]) -> Vec<RestoreKey> {
         let mut by_key: BTreeMap<KeyId, Vec<SavedKey>> = BTreeMap::new();
         for entry in entries {
             let saved = SavedKey::decrypt(entry, &self.keyring).unwrap();
             by_key.entry(saved.id()).or_default().push(saved);
         }
-        by_key.into_values().map(|saved| RestoreKey::new(saved).unwrap()).collect()
+        let requests = by_key.into_values().map(|saved| RestoreKey::new(saved).unwrap());
+        requests.map(|request| request.only_adding(is_continuous(&self.store))).collect()
     }
 
     /// Returns to `backup`, and adds `entries`. Checks each result against its preview.

@@ -18,8 +18,8 @@ use crate::replication::world::schedule_deletion;
 use crate::stored_keys::fixtures::*;
 
 /// A domain with the keeper, and the id of a saved key.
-fn with_parent(mode: &str) -> (Service, String) {
-    let mut service = Service::with_journal(mode).with_keeper();
+fn with_parent(level: u32, mode: &str) -> (Service, String) {
+    let mut service = Service::at_level(level).with_journal(mode).with_keeper();
     let parent = service.key("");
     service.save_keys();
     (service, parent)
@@ -29,7 +29,11 @@ fn parse_id(text: &str) -> StoredKeyId {
     StoredKeyId::parse(text).unwrap()
 }
 
-fn stored_requests(service: &Service, entries: &[JournalEntry]) -> Vec<RestoreStoredKey> {
+fn stored_requests(
+    service: &Service,
+    entries: &[JournalEntry],
+    only_adds: bool,
+) -> Vec<RestoreStoredKey> {
     let mut by_id: BTreeMap<StoredKeyId, Vec<SavedStoredKey>> = BTreeMap::new();
     for entry in entries {
         if let Some(id) = entry_stored_key(entry) {
@@ -39,7 +43,10 @@ fn stored_requests(service: &Service, entries: &[JournalEntry]) -> Vec<RestoreSt
                 .push(SavedStoredKey::decrypt(entry, &service.keyring).unwrap());
         }
     }
-    by_id.into_values().map(|saved| RestoreStoredKey::new(saved).unwrap()).collect()
+    by_id
+        .into_values()
+        .map(|saved| RestoreStoredKey::new(saved).unwrap().only_adding(only_adds))
+        .collect()
 }
 
 /// Returns to `backup` and adds `entries`, as the server does. Checks that the statement has the right
@@ -50,14 +57,28 @@ fn restore(
     backup: &MemoryStore,
     entries: &[JournalEntry],
 ) -> StoredKeySummary {
+    restore_adding(service, backup, entries, is_continuous(backup))
+}
+
+#[track_caller]
+fn restore_adding(
+    service: &mut Service,
+    backup: &MemoryStore,
+    entries: &[JournalEntry],
+    only_adds: bool,
+) -> StoredKeySummary {
+    service.store = backup.clone();
     let backup_ms = service.now_ms;
     service.now_ms += 1_000;
     let Service { keyring, entropy, .. } = service;
     let staged = entries.iter().map(|it| reencrypt_entry(it, keyring, keyring, entropy).unwrap());
     let staged: Vec<_> = staged.collect();
     let keys: Vec<_> = staged.iter().filter(|it| entry_key(it).is_some()).cloned().collect();
-    let mut preview =
-        StoredKeyPreview::new(backup, &service.keyring, stored_requests(service, &staged));
+    let mut preview = StoredKeyPreview::new(
+        backup,
+        &service.keyring,
+        stored_requests(service, &staged, only_adds),
+    );
     for key in service.restore_requests(&keys) {
         preview.add_key(&key, None).unwrap();
     }
@@ -68,13 +89,14 @@ fn restore(
     let mut outcomes = Vec::new();
     for is_reversed in [false, true] {
         service.store = with_keys.clone();
-        let effects = commit_all(service, &staged, is_reversed);
+        let effects =
+            commit_all(service, stored_requests(service, &staged, only_adds), is_reversed);
         let count = |wanted| effects.iter().filter(|effect| **effect == wanted).count();
         let created = count(Some(RestoreEffect::Created));
         assert_eq!((created, count(None)), (summary.created, summary.skipped.len()));
         let first = read_records(service);
         service.now_ms += 1;
-        commit_all(service, &staged, is_reversed);
+        commit_all(service, stored_requests(service, &staged, only_adds), is_reversed);
         service.now_ms -= 1;
         assert!(first == read_records(service), "a repetition has changed a record");
         outcomes.push(first);
@@ -86,10 +108,9 @@ fn restore(
 /// The effect of each request, or `None` if it has skipped something.
 fn commit_all(
     service: &mut Service,
-    entries: &[JournalEntry],
+    mut requests: Vec<RestoreStoredKey>,
     is_reversed: bool,
 ) -> Vec<Option<RestoreEffect>> {
-    let mut requests = stored_requests(service, entries);
     if is_reversed {
         requests.reverse();
     }
@@ -112,7 +133,7 @@ fn read_records(service: &Service) -> Vec<(RecordId, Vec<u8>)> {
 
 #[test]
 fn every_change_sets_the_marker_and_no_read_does() {
-    let (mut service, parent) = with_parent("follow");
+    let (mut service, parent) = with_parent(KEYS_ONLY_LEVEL, "follow");
     let before = public::NEWEST_KEY_VERSION.read(&service.store).unwrap();
     let id = service.store_key(create(&parent, "a"));
     assert!(public::NEWEST_KEY_VERSION.read(&service.store).unwrap() > before);
@@ -141,70 +162,80 @@ fn every_change_sets_the_marker_and_no_read_does() {
 
 #[test]
 fn under_require_a_value_is_unreadable_until_it_is_saved_or_the_mode_is_lowered() {
-    for lowers_mode in [false, true] {
-        let (mut service, parent) = with_parent("require");
-        let old = service.store_key(create(&parent, "old"));
-        service.save_keys();
-        let given = v1::CreateStoredKeyRequest { value: vec![7; 32], ..create(&parent, "") };
-        let request = given.try_into().unwrap();
-        let first: v1::CreateStoredKeyResponse =
-            service.call_as(&caller(KEEPER, "once"), &request).response();
-        let id = first.stored_key_id;
-        let mut retried = service.call_as(&caller(KEEPER, "once"), &request).reply.unwrap();
-        assert!(first.unsaved && is_waiting(&mut service, &mut retried));
-        service.must(KEEPER, rename(&parent, &id, "", "new"));
-        service.must(KEEPER, rename(&parent, &old, "old", "older"));
-        assert_eq!(service.backlog(), [2, 1]);
-        let refused = service.call(KEEPER, get(&parent, &id));
-        assert_eq!(refused.verdict(), "KMSInvalidStateException key-unsaved");
-        assert_eq!(service.value_of(&parent, &old).len(), 32);
-
-        if lowers_mode {
-            service.must("olga", set_mode("follow"));
-            service.release_keys();
-        } else {
+    at_each_level(|level| {
+        for lowers_mode in [false, true] {
+            let (mut service, parent) = with_parent(level, "require");
+            let old = service.store_key(create(&parent, "old"));
             service.save_keys();
+            let given = v1::CreateStoredKeyRequest { value: vec![7; 32], ..create(&parent, "") };
+            let request = given.try_into().unwrap();
+            let first: v1::CreateStoredKeyResponse =
+                service.call_as(&caller(KEEPER, "once"), &request).response();
+            let id = first.stored_key_id;
+            let mut retried = service.call_as(&caller(KEEPER, "once"), &request).reply.unwrap();
+            assert!(first.unsaved && is_waiting(&mut service, &mut retried));
+            service.must(KEEPER, rename(&parent, &id, "", "new"));
+            service.must(KEEPER, rename(&parent, &old, "old", "older"));
+            let marked = if is_continuous(&service.store) { 1 } else { 2 };
+            assert_eq!(service.backlog(), [marked, 1]);
+            let refused = service.call(KEEPER, get(&parent, &id));
+            assert_eq!(refused.verdict(), "KMSInvalidStateException key-unsaved");
+            assert_eq!(service.value_of(&parent, &old).len(), 32);
+
+            if lowers_mode {
+                service.must("olga", set_mode("follow"));
+                service.release_keys();
+            } else {
+                service.save_keys();
+            }
+            assert!(!is_waiting(&mut service, &mut retried));
+            assert!(!v1::CreateStoredKeyResponse::try_from(retried).unwrap().unsaved);
+            assert_eq!(service.value_of(&parent, &id), [7; 32]);
+            assert_eq!(service.backlog(), [if lowers_mode { marked } else { 0 }, 0]);
         }
-        assert!(!is_waiting(&mut service, &mut retried));
-        assert!(!v1::CreateStoredKeyResponse::try_from(retried).unwrap().unsaved);
-        assert_eq!(service.value_of(&parent, &id), [7; 32]);
-        assert_eq!(service.backlog(), [if lowers_mode { 2 } else { 0 }, 0]);
-    }
+    });
 }
 
 #[test]
 fn a_restore_brings_back_values_under_a_new_parent_and_under_a_new_version() {
-    for mode in ["follow", "require"] {
-        let (mut service, old) = with_parent(mode);
-        let backup = service.store.clone();
-        let new = service.key("");
-        service.must("ada", rotate(&old));
-        let mut entries = service.save_keys();
-        let ids = [&old, &new].map(|parent| service.store_key(create(parent, "disk")));
-        let unconfirmed = service.store.clone();
-        let last = service.save_keys();
-        entries.extend(last.clone());
-        let values = [service.value_of(&old, &ids[0]), service.value_of(&new, &ids[1])];
+    at_each_level(|level| {
+        for mode in ["follow", "require"] {
+            let (mut service, old) = with_parent(level, mode);
+            let backup = service.store.clone();
+            let new = service.key("");
+            service.must("ada", rotate(&old));
+            let mut entries = service.save_keys();
+            let ids = [&old, &new].map(|parent| service.store_key(create(parent, "disk")));
+            let unconfirmed = service.store.clone();
+            let last = service.save_keys();
+            entries.extend(last.clone());
+            let values = [service.value_of(&old, &ids[0]), service.value_of(&new, &ids[1])];
 
-        let summary = restore(&mut service, &backup, &entries);
-        assert_eq!((summary.created, summary.unreadable.len()), (2, 0));
-        assert_eq!(service.call(KEEPER, get(&new, &ids[1])).verdict(), "DisabledException");
-        service.must("ada", enable(&new));
-        assert_eq!([service.value_of(&old, &ids[0]), service.value_of(&new, &ids[1])], values);
-        assert_eq!(service.stored_ids(locate(&new, "disk")), [ids[1].as_str()]);
-        let marker = RecordId::new(Kind::Unsaved, *parse_id(&ids[0]).bytes());
-        assert!(service.store.digest(&marker).is_some());
+            let summary = restore(&mut service, &backup, &entries);
+            assert_eq!((summary.created, summary.unreadable.len()), (2, 0));
+            assert_eq!(service.call(KEEPER, get(&new, &ids[1])).verdict(), "DisabledException");
+            service.must("ada", enable(&new));
+            assert_eq!([service.value_of(&old, &ids[0]), service.value_of(&new, &ids[1])], values);
+            assert_eq!(service.stored_ids(locate(&new, "disk")), [ids[1].as_str()]);
+            let marker = RecordId::new(Kind::Unsaved, *parse_id(&ids[0]).bytes());
+            assert_eq!(service.store.digest(&marker).is_some(), !is_continuous(&backup));
 
-        // A backup from before the confirmation has the values as unreadable.
-        let summary = restore(&mut service, &unconfirmed, &last);
-        assert_eq!(summary.changed, if mode == "require" { 2 } else { 0 });
-        assert_eq!(service.value_of(&old, &ids[0]), values[0]);
-    }
+            // A backup from before the confirmation has the values as unreadable.
+            let summary = restore(&mut service, &unconfirmed, &last);
+            if is_continuous(&unconfirmed) {
+                assert_eq!(summary.changed, 0);
+                service.as_node(&Request::release_saved_key(marker)).reply.unwrap();
+            } else {
+                assert_eq!(summary.changed, if mode == "require" { 2 } else { 0 });
+            }
+            assert_eq!(service.value_of(&old, &ids[0]), values[0]);
+        }
+    });
 }
 
 #[test]
 fn no_object_has_a_value_without_the_unsaved_version_of_its_parent() {
-    let (mut service, parent) = with_parent("follow");
+    let (mut service, parent) = with_parent(KEYS_ONLY_LEVEL, "follow");
     service.must("ada", rotate(&parent));
     service.store_key(create(&parent, ""));
     let first = read_unsaved(&service.store, None, 1).unwrap();
@@ -217,7 +248,7 @@ fn no_object_has_a_value_without_the_unsaved_version_of_its_parent() {
 
 #[test]
 fn names_states_and_attributes_come_back_as_they_were_last_saved() {
-    let (mut service, parent) = with_parent("follow");
+    let (mut service, parent) = with_parent(KEYS_ONLY_LEVEL, "follow");
     let [a, b, gone] = ["a", "b", "disk"].map(|name| service.store_key(create(&parent, name)));
     let mut entries = service.save_keys();
     let backup = service.store.clone();
@@ -261,46 +292,62 @@ fn names_states_and_attributes_come_back_as_they_were_last_saved() {
 }
 
 #[test]
-fn of_two_histories_the_newer_stored_key_gets_a_name_and_no_value_changes() {
-    let (mut service, parent) = with_parent("follow");
-    let common = service.store_key(create(&parent, ""));
-    service.save_keys();
-    let start = service.store.clone();
-    let repeated = create(&parent, "").try_into().unwrap();
-    let mut live_through = |state| {
-        service.store = start.clone();
-        service.now_ms += 1_000;
-        let named = service.store_key(create(&parent, "disk"));
-        service.must(KEEPER, move_to(&parent, &common, state));
-        let same: v1::CreateStoredKeyResponse =
-            service.call_as(&caller(KEEPER, "repeated"), &repeated).response();
-        let value = service.value_of(&parent, &same.stored_key_id);
-        let entries = service.save_keys();
-        History { named, same: same.stored_key_id, value, entries, store: service.store.clone() }
-    };
-    let older = live_through(StoredKeyState::Compromised);
-    let newer = live_through(StoredKeyState::Active);
-    let lost = LostName {
-        name: "disk".to_owned(),
-        loser: parse_id(&older.named),
-        winner: parse_id(&newer.named),
-    };
-    for (own, other) in [(&older, &newer), (&newer, &older)] {
-        let summary = restore(&mut service, &own.store, &other.entries);
-        assert_eq!(summary.lost_names, std::slice::from_ref(&lost));
-        assert_eq!(service.stored_ids(locate(&parent, "disk")), [newer.named.as_str()]);
-        assert_eq!(service.stored_metadata(&parent, &older.named).name, "");
-        assert_eq!(service.value_of(&parent, &older.named).len(), 32);
-        assert!(summary.skipped.keys().eq(&[parse_id(&own.same)]));
-        assert_eq!(service.value_of(&parent, &own.same), own.value);
-        assert_eq!(service.stored_metadata(&parent, &common).state(), StoredKeyState::Compromised);
-    }
+fn of_two_histories_one_stored_key_gets_a_name_and_no_value_changes() {
+    at_each_level(|level| {
+        let (mut service, parent) = with_parent(level, "follow");
+        let common = service.store_key(create(&parent, ""));
+        service.save_keys();
+        let start = service.store.clone();
+        let repeated = create(&parent, "").try_into().unwrap();
+        let mut live_through = |state| {
+            service.store = start.clone();
+            service.now_ms += 1_000;
+            let named = service.store_key(create(&parent, "disk"));
+            service.must(KEEPER, move_to(&parent, &common, state));
+            let same: v1::CreateStoredKeyResponse =
+                service.call_as(&caller(KEEPER, "repeated"), &repeated).response();
+            let value = service.value_of(&parent, &same.stored_key_id);
+            let entries = service.save_keys();
+            History {
+                named,
+                state,
+                same: same.stored_key_id,
+                value,
+                entries,
+                store: service.store.clone(),
+            }
+        };
+        let older = live_through(StoredKeyState::Compromised);
+        let newer = live_through(StoredKeyState::Active);
+        for (own, other) in [(&older, &newer), (&newer, &older)] {
+            // With continuous backup, a salvage changes no name and no state of the source.
+            let (winner, loser, state) = match is_continuous(&own.store) {
+                true => (own, other, own.state),
+                false => (&newer, &older, StoredKeyState::Compromised),
+            };
+            let lost = LostName {
+                name: "disk".to_owned(),
+                loser: parse_id(&loser.named),
+                winner: parse_id(&winner.named),
+            };
+            let summary = restore(&mut service, &own.store, &other.entries);
+            assert_eq!(summary.lost_names, [lost]);
+            assert_eq!(service.stored_ids(locate(&parent, "disk")), [winner.named.as_str()]);
+            assert_eq!(service.stored_metadata(&parent, &loser.named).name, "");
+            assert_eq!(service.value_of(&parent, &loser.named).len(), 32);
+            assert!(summary.skipped.keys().eq(&[parse_id(&own.same)]));
+            assert_eq!(service.value_of(&parent, &own.same), own.value);
+            assert_eq!(service.stored_metadata(&parent, &common).state(), state);
+        }
+    });
 }
 
 /// What a domain has done after a common start.
 struct History {
     /// The stored key with the name `disk`.
     named: String,
+    /// Of the stored key from before the start.
+    state: StoredKeyState,
     /// The stored key from a request that both histories have had, and its value.
     same: String,
     value: Vec<u8>,
@@ -310,94 +357,92 @@ struct History {
 
 #[test]
 fn the_statement_names_what_a_lost_object_or_a_destroyed_parent_leaves() {
-    let (mut service, rotated) = with_parent("follow");
-    let doomed = service.key("");
-    service.save_keys();
-    let start = service.store.clone();
-    service.must("ada", schedule_deletion(&doomed));
-    service.now_ms += 7 * DAY_MS;
-    service.run_due_actions(service.now_ms);
-    let backup = std::mem::replace(&mut service.store, start);
+    at_each_level(|level| {
+        let (mut service, rotated) = with_parent(level, "follow");
+        let doomed = service.key("");
+        service.save_keys();
+        let start = service.store.clone();
+        service.must("ada", schedule_deletion(&doomed));
+        service.now_ms += 7 * DAY_MS;
+        service.run_due_actions(service.now_ms);
+        let backup = std::mem::replace(&mut service.store, start);
 
-    let missing = service.key("");
-    service.must("ada", rotate(&rotated));
-    // This object gets lost.
-    service.save_keys();
-    let [unreadable, orphan, _] =
-        [&rotated, &missing, &doomed].map(|parent| service.store_key(create(parent, "disk")));
-    let entries = service.save_keys();
-    let summary = restore(&mut service, &backup, &entries);
-    assert_eq!((summary.created, &summary.unreadable[..]), (1, &[parse_id(&unreadable)][..]));
-    assert!(summary.skipped[&parse_id(&orphan)].contains(&missing));
-    // A client must not take the stored key for missing.
-    assert_eq!(service.stored_ids(locate(&rotated, "disk")), [unreadable.as_str()]);
-    let refused = service.call(KEEPER, get(&rotated, &unreadable));
-    assert_eq!(refused.verdict(), "KMSInvalidStateException");
+        let missing = service.key("");
+        service.must("ada", rotate(&rotated));
+        // This object gets lost.
+        service.save_keys();
+        let [unreadable, orphan, _] =
+            [&rotated, &missing, &doomed].map(|parent| service.store_key(create(parent, "disk")));
+        let entries = service.save_keys();
+        let summary = restore(&mut service, &backup, &entries);
+        assert_eq!((summary.created, &summary.unreadable[..]), (1, &[parse_id(&unreadable)][..]));
+        assert!(summary.skipped[&parse_id(&orphan)].contains(&missing));
+        // A client must not take the stored key for missing.
+        assert_eq!(service.stored_ids(locate(&rotated, "disk")), [unreadable.as_str()]);
+        let refused = service.call(KEEPER, get(&rotated, &unreadable));
+        assert_eq!(refused.verdict(), "KMSInvalidStateException");
+    });
 }
 
 /// Only an object of an abandoned history can be that old, because a backup covers its own.
 #[test]
 fn the_statement_names_a_deleted_stored_key_that_an_old_object_brings_back() {
-    let (mut service, parent) = with_parent("follow");
-    let [deleted, kept] = ["a", "b"].map(|name| service.store_key(create(&parent, name)));
-    let mut entries = service.save_keys();
-    service.must(KEEPER, destroy(&parent, &deleted));
-    let destruction = service.save_keys();
-    service.now_ms += 30 * DAY_MS;
-    service.run_due_actions(service.now_ms);
-    let backup = service.store.clone();
-    service.store_key(create(&parent, "c"));
-    entries.extend(service.save_keys());
+    at_each_level(|level| {
+        let (mut service, parent) = with_parent(level, "follow");
+        let [deleted, kept] = ["a", "b"].map(|name| service.store_key(create(&parent, name)));
+        let mut entries = service.save_keys();
+        service.must(KEEPER, destroy(&parent, &deleted));
+        let destruction = service.save_keys();
+        service.now_ms += 30 * DAY_MS;
+        service.run_due_actions(service.now_ms);
+        let backup = service.store.clone();
+        service.store_key(create(&parent, "c"));
+        entries.extend(service.save_keys());
 
-    let summary = restore(&mut service, &backup, &entries);
-    assert_eq!((summary.created, summary.maybe_deleted), (2, vec![parse_id(&deleted)]));
-    assert_eq!(service.stored_ids(locate(&parent, "b")), [kept]);
+        let summary = restore(&mut service, &backup, &entries);
+        assert_eq!((summary.created, summary.maybe_deleted), (2, vec![parse_id(&deleted)]));
+        assert_eq!(service.stored_ids(locate(&parent, "b")), [kept]);
 
-    // With its destruction, it stays hidden from clients.
-    entries.extend(destruction);
-    assert!(restore(&mut service, &backup, &entries).maybe_deleted.is_empty());
-    assert!(service.stored_ids(locate(&parent, "a")).is_empty());
+        // With its destruction, it stays hidden from clients.
+        entries.extend(destruction);
+        assert!(restore(&mut service, &backup, &entries).maybe_deleted.is_empty());
+        assert!(service.stored_ids(locate(&parent, "a")).is_empty());
+    });
 }
 
 #[test]
 fn a_stored_key_comes_back_into_an_account_that_the_backup_lacks() {
-    let (mut service, _) = with_parent("follow");
-    let backup = service.store.clone();
-    add_staffed_account(&mut service, "team", TEAM);
-    service.add_role_holder("team.olga", "team.keeper", &allow_stored_keys());
-    let parent = created(service.call("team.ada", v1::CreateKeyRequest::default())).arn;
-    let request = v1::CreateStoredKeyRequest { value: vec![7; 32], ..create(&parent, "disk") };
-    let stored: v1::CreateStoredKeyResponse = service.call("team.keeper", request).response();
-    let entries = service.save_keys();
-    assert_eq!(restore(&mut service, &backup, &entries).created, 1);
+    at_each_level(|level| {
+        let (mut service, _) = with_parent(level, "follow");
+        let backup = service.store.clone();
+        add_staffed_account(&mut service, "team", TEAM);
+        service.add_role_holder("team.olga", "team.keeper", &allow_stored_keys());
+        let parent = created(service.call("team.ada", v1::CreateKeyRequest::default())).arn;
+        let request = v1::CreateStoredKeyRequest { value: vec![7; 32], ..create(&parent, "disk") };
+        let stored: v1::CreateStoredKeyResponse = service.call("team.keeper", request).response();
+        let entries = service.save_keys();
+        assert_eq!(restore(&mut service, &backup, &entries).created, 1);
 
-    service.must("olga", add_operator("team", "team.new"));
-    let everything = serde_json::json!({ "Effect": "Allow", "Action": "kms:*", "Resource": "*" });
-    service.add_role_holder("team.new", "team.all", &everything);
-    service.must("team.all", enable(&parent));
-    let read = get(&parent, &stored.stored_key_id);
-    assert_eq!(service.call(KEEPER, read.clone()).verdict(), "NotFoundException unknown-key");
-    let got: v1::GetStoredKeyResponse = service.call("team.all", read).response();
-    assert_eq!(got.value, [7; 32]);
+        service.must("olga", add_operator("team", "team.new"));
+        let everything =
+            serde_json::json!({ "Effect": "Allow", "Action": "kms:*", "Resource": "*" });
+        service.add_role_holder("team.new", "team.all", &everything);
+        service.must("team.all", enable(&parent));
+        let read = get(&parent, &stored.stored_key_id);
+        assert_eq!(service.call(KEEPER, read.clone()).verdict(), "NotFoundException unknown-key");
+        let got: v1::GetStoredKeyResponse = service.call("team.all", read).response();
+        assert_eq!(got.value, [7; 32]);
+    });
 }
 
 #[test]
 fn salvage_keeps_an_external_id_and_a_reactivation_but_no_reactivation_outranks_a_compromise() {
-    let (mut service, parent) = with_parent("follow");
-    service.allow_moved_keys();
+    let (mut service, parent) = with_parent(Feature::LEVEL_MAX, "follow");
     let empty = service.store.clone();
     let id =
         service.store_key(v1::CreateStoredKeyRequest { activate: true, ..import(&parent, "7") });
     let record = RecordId::new(Kind::StoredKey, *parse_id(&id).bytes());
-    let saved = |service: &Service| {
-        let blob = service.store.blob(&record).unwrap().unwrap().to_vec();
-        JournalEntry {
-            records: vec![conclave_proto::record::JournalRecord {
-                id: record.to_bytes().to_vec(),
-                blob,
-            }],
-        }
-    };
+    let saved = |service: &Service| salvage_entry(&service.store, record).unwrap();
     service.must(KEEPER, move_to(&parent, &id, StoredKeyState::Deactivated));
     let deactivated = service.store.clone();
     let mut entries = vec![saved(&service)];
@@ -411,7 +456,7 @@ fn salvage_keeps_an_external_id_and_a_reactivation_but_no_reactivation_outranks_
         (deactivated, StoredKeyState::Active),
         (compromised, StoredKeyState::Compromised),
     ] {
-        restore(&mut service, &backup, &entries);
+        restore_adding(&mut service, &backup, &entries, false);
         assert_eq!(service.stored_metadata(&parent, "7").state(), state);
     }
 }

@@ -3,8 +3,7 @@
 use std::rc::Rc;
 
 use conclave_kms::access::{EnrolmentRule, Settings};
-use conclave_proto::{Feature, v1};
-use conclave_store::feature_level;
+use conclave_proto::v1;
 
 use super::attempts::Attempts;
 use super::resources::{Keys, PERSON, add_roles};
@@ -43,9 +42,8 @@ pub(super) struct Colleagues {
 }
 
 impl Domain {
-    pub(super) fn new(rule: EnrolmentRule) -> Self {
-        let mut domain = world::Domain::new("eu", "fra", 1);
-        domain.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
+    pub(super) fn new(rule: EnrolmentRule, level: u32) -> Self {
+        let mut domain = world::Domain::of(Service::at_level(level), "fra");
         let peer = Service::of_domain("us", 2).keyring.domain();
         let link = domain.add_link_request("us", peer, &["iad"]);
         domain.must("olga", link);

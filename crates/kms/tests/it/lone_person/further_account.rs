@@ -4,14 +4,14 @@
 //! In every second sequence, the person is the whole account: both operators, and a principal whose
 //! role allows everything on every account's keys. Even then nothing outside may change or be used.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use conclave_crypto::SeededEntropy;
 use conclave_kms::access::EnrolmentRule;
 use conclave_kms::{AccessKeyId, Action, Caller, Plan, Response, Scope};
 use conclave_pki::create_request;
-use conclave_proto::v1;
+use conclave_proto::{Feature, v1};
 use conclave_seeds::Seeds;
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, newest_key_version};
 use serde_json::json;
@@ -43,11 +43,14 @@ enum Escape {
 
 #[test]
 fn the_operators_of_a_further_account_gain_nothing_outside_it() {
-    let mut search = Search::new();
-    let seeds = Seeds::from_env(0..SEQUENCES);
+    let levels = super::levels();
+    let seeds = Seeds::from_env((0..SEQUENCES).chain(levels.older_seeds()));
+    let mut searches = BTreeMap::new();
     let alone = [Rc::new(Signer::new(OPERATOR))];
     let whole_account = [OPERATOR, "team.ben", "team.all"].map(|name| Rc::new(Signer::new(name)));
     for seed in seeds.iter() {
+        let level = levels.draw(seed);
+        let search = searches.entry(level).or_insert_with(|| Search::new(level));
         let people = if seed % 2 == 0 { &alone[..] } else { &whole_account };
         let escapes = search.run(seed, people);
         assert!(
@@ -60,6 +63,7 @@ fn the_operators_of_a_further_account_gain_nothing_outside_it() {
         return;
     }
     // A search whose requests fail for trivial reasons would prove nothing.
+    let search = &searches[&Feature::LEVEL_MAX];
     for action in [
         Action::CreatePrincipal,
         Action::Approve,
@@ -75,7 +79,7 @@ fn the_operators_of_a_further_account_gain_nothing_outside_it() {
 
 #[test]
 fn the_search_finds_each_escape_of_people_who_are_in_the_first_account() {
-    let mut search = Search::new();
+    let mut search = Search::new(Feature::LEVEL_MAX);
     let people = ["olga", "ada", "uma"].map(|name| Rc::new(Signer::new(name)));
     let mut missing = BTreeSet::from([
         Escape::DomainAction,
@@ -116,8 +120,8 @@ struct Run {
 }
 
 impl Search {
-    fn new() -> Self {
-        let mut domain = Domain::new(EnrolmentRule::TwoPerson);
+    fn new(level: u32) -> Self {
+        let mut domain = Domain::new(EnrolmentRule::TwoPerson, level);
         let service = &mut domain.service;
         let resources = json!(["*", format!("arn:aws:kms:eu:{ACCOUNT}:key/*")]);
         let policy =

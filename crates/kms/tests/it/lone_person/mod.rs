@@ -16,12 +16,13 @@ mod sequence;
 mod setup;
 mod with_services;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use conclave_kms::Action;
 use conclave_kms::access::{BuiltInRole, EnrolmentRule};
-use conclave_seeds::Seeds;
+use conclave_proto::Feature;
+use conclave_seeds::{Levels, Seeds};
 
 use self::domain::{Domain, Fault};
 use self::oracle::Violation;
@@ -76,14 +77,19 @@ const ONLY_AUTHORIZED: [Action; 7] = [
 
 #[test]
 fn one_person_gets_no_further_right_counts_once_and_keeps_no_removed_right() {
-    let seeds = Seeds::from_env(0..SEQUENCES);
-    let mut search = Search::new(EnrolmentRule::TwoPerson);
-    assert!(search.domain.attempts.all.len() as u64 <= SEQUENCES, "raise SEQUENCES");
+    let levels = levels();
+    let seeds = Seeds::from_env((0..SEQUENCES).chain(levels.older_seeds()));
+    let mut searches = BTreeMap::new();
     let mut sent = BTreeSet::new();
     let mut authorized = BTreeSet::new();
     let mut succeeded = BTreeSet::new();
     let mut requests = 0;
     for seed in seeds.iter() {
+        let level = levels.draw(seed);
+        let search = searches
+            .entry(level)
+            .or_insert_with(|| Search::at_level(EnrolmentRule::TwoPerson, level));
+        assert!(search.domain.attempts.all.len() as u64 <= SEQUENCES, "raise SEQUENCES");
         let ended = run(search.begin(seed), seed);
         assert!(ended.violations.is_empty(), "{}", ended.report(seed));
         for step in ended.steps_of_person() {
@@ -146,6 +152,11 @@ fn the_search_finds_the_token_and_the_approval_that_outlive_a_role() {
     ]);
 }
 
+/// The domain of the searches has a further account, and the rule for enrolment, which is older.
+fn levels() -> Levels {
+    Levels::having(Feature::Accounts)
+}
+
 struct Search {
     domain: Domain,
     setups: Setups,
@@ -153,7 +164,11 @@ struct Search {
 
 impl Search {
     fn new(rule: EnrolmentRule) -> Self {
-        Self { domain: Domain::new(rule), setups: Setups::default() }
+        Self::at_level(rule, Feature::LEVEL_MAX)
+    }
+
+    fn at_level(rule: EnrolmentRule, level: u32) -> Self {
+        Self { domain: Domain::new(rule, level), setups: Setups::default() }
     }
 
     fn begin(&mut self, seed: u64) -> Sequence<'_> {

@@ -1,15 +1,15 @@
 //! A marked operator also holds the certificates of two services, and controls a subject that the role
 //! `operator` trusts. No colleague ever helps, so nothing that needs two people may succeed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::{Entropy, SeededEntropy};
 use conclave_kms::access::{TokenKind, built_in_role};
 use conclave_kms::{Caller, Request};
 use conclave_pki::create_request;
 use conclave_proto::{Feature, v1};
-use conclave_seeds::Seeds;
-use conclave_store::{MemoryStore, feature_level};
+use conclave_seeds::{Levels, Seeds};
+use conclave_store::MemoryStore;
 
 use crate::account_admin::{
     TEAM, add_operator, add_staffed_account, new_account, new_principal, plan_of, signed_trust,
@@ -28,22 +28,28 @@ const OPERATOR_KEYS: [[u8; 32]; 2] = [FINGERPRINT, [8; 32]];
 
 #[test]
 fn one_person_gets_no_second_voice_from_a_service_or_a_subject() {
-    let seeds = Seeds::from_env(0..SEQUENCES);
-    let mut searches = ["", "team."].map(|prefix| Search::new(prefix, true));
+    let levels = Levels::having(Feature::TokenKinds);
+    let seeds = Seeds::from_env((0..SEQUENCES).chain(levels.older_seeds()));
+    let mut searches = BTreeMap::new();
     for seed in seeds.iter() {
-        let search = &mut searches[seed as usize % 2];
+        let level = levels.draw(seed);
+        let prefix = ["", "team."][seed as usize % 2];
+        let search =
+            searches.entry((level, prefix)).or_insert_with(|| Search::new(prefix, true, level));
         search.run(seed);
         assert!(search.gained.is_empty(), "CONCLAVE_SEED={seed}: {:?}", search.gained);
     }
     // Each kind of request has come as far as waiting for its second person.
-    let opened = &searches[0].opened;
-    assert!(!seeds.expects_coverage() || opened.len() == 8, "{opened:?}");
+    if seeds.expects_coverage() {
+        let opened = &searches[&(Feature::LEVEL_MAX, "")].opened;
+        assert!(opened.len() == 8, "{opened:?}");
+    }
 }
 
 #[test]
 fn the_search_finds_the_promoted_service_under_terms_without_people() {
     for prefix in ["", "team."] {
-        let mut search = Search::new(prefix, false);
+        let mut search = Search::new(prefix, false, Feature::LEVEL_MAX);
         let is_found = (0..SEQUENCES).any(|seed| {
             search.run(seed);
             search.gained.contains("CreateEnrolmentToken")
@@ -66,9 +72,8 @@ struct Search {
 }
 
 impl Search {
-    fn new(prefix: &'static str, has_marks: bool) -> Self {
-        let mut service = Service::with_default_settings();
-        service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
+    fn new(prefix: &'static str, has_marks: bool, level: u32) -> Self {
+        let mut service = Service::of_domain_at_level("eu", 1, level);
         add_staffed_account(&mut service, "team", TEAM);
         service.put_issuer("k8s", &[1]);
         service.add_trust("operator", trust(SUBJECT));

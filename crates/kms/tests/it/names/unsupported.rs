@@ -29,10 +29,10 @@ fn replicas_and_custom_key_stores_are_refused() {
         "UnsupportedOperationException: {} is not a multi-region primary key.",
         arn(&format!("key/{single}"))
     );
-    let too_early =
-        "UnsupportedOperationException: a link or a replica needs feature level 4; upgrade all \
-                     nodes, and run `conclave upgrade finalize`"
-            .to_owned();
+    let no_link = "UnsupportedOperationException: eu has no link to a domain named us; see \
+                   `conclave link add --help`";
+    let no_replica =
+        format!("NotFoundException: {} has no replica in us", arn(&format!("key/{multi}")));
     let not_offered = |what: &str| {
         format!(
             "UnsupportedOperationException: {what} is not supported, see docs/aws-compatibility.md"
@@ -41,10 +41,10 @@ fn replicas_and_custom_key_stores_are_refused() {
     for (result, expected) in [
         (refused(&mut service, replicate(NO_KEY, "us")), no_key.clone()),
         (refused(&mut service, replicate(&single, "us")), not_primary.clone()),
-        (refused(&mut service, replicate(&multi, "us")), too_early.clone()),
+        (refused(&mut service, replicate(&multi, "us")), no_link.to_owned()),
         (refused(&mut service, move_to(NO_KEY, "us")), no_key),
         (refused(&mut service, move_to(&single, "us")), not_primary),
-        (refused(&mut service, move_to(&multi, "us")), too_early),
+        (refused(&mut service, move_to(&multi, "us")), no_replica),
         (
             refused(
                 &mut service,

@@ -4,7 +4,7 @@ use conclave_kms::links::read_links;
 use conclave_kms::{KeyId, Request};
 use conclave_proto::{Feature, record, v1};
 use conclave_seal::membership::Placement;
-use conclave_store::{ChildSet, Kind, RecordId, TxnBody, View, feature_level};
+use conclave_store::{ChildSet, Kind, RecordId, TxnBody, View};
 use prost::Message as _;
 
 use super::world::*;
@@ -12,10 +12,7 @@ use crate::common::{Service, created};
 use crate::every_request::every_request;
 
 fn at_level(level: u32) -> (Service, String) {
-    let mut service = Service::new();
-    if level > 1 {
-        service.store.write(vec![feature_level::raise_to(level)]);
-    }
+    let mut service = Service::at_level(level);
     if level > 2 {
         let placement = record::Placement { regions: strings(&["fra"]), ..Default::default() };
         service.store.write(vec![Placement::parse(&placement).unwrap().to_write()]);

@@ -14,7 +14,6 @@ use conclave_proto::{Feature, audit, record, seal, v1};
 use conclave_seal::approval;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_store::feature_level;
 
 use crate::common::{CallResult, PRINCIPALS, Service, created, decrypt, tags};
 use crate::import_helpers::{describe, send};
@@ -39,11 +38,13 @@ pub(crate) struct World(pub(crate) [Domain; 3]);
 
 impl Domain {
     pub(crate) fn new(name: &str, region: &'static str, seed: u64) -> Self {
-        let service = Service::of_domain(name, seed).without_deletion_protection();
+        Self::of(Service::of_domain(name, seed).without_deletion_protection(), region)
+    }
+
+    pub(crate) fn of(service: Service, region: &'static str) -> Self {
         let ids = vec![service.keyring.domain()];
-        let peer = LinkPeer { name: name.to_owned(), ids, recovery_ms: 0 };
+        let peer = LinkPeer { name: service.domain.name.clone(), ids, recovery_ms: 0 };
         let mut domain = Self { service, peer, region, material_received: 0 };
-        domain.store.write(vec![feature_level::raise_to(Feature::Links.level())]);
         domain.allow_regions(&[region]);
         domain
     }
@@ -108,14 +109,22 @@ impl Domain {
 impl World {
     /// `eu` in `fra`, `ie` in `dub` and `us` in `iad`.
     pub(crate) fn unlinked() -> Self {
-        Self(
-            [(EU, "fra"), (IE, "dub"), (US, "iad")]
-                .map(|(at, region)| Domain::new(NAMES[at], region, 100 + at as u64)),
-        )
+        Self::unlinked_at_level(Feature::LEVEL_MAX)
+    }
+
+    fn unlinked_at_level(level: u32) -> Self {
+        Self([(EU, "fra"), (IE, "dub"), (US, "iad")].map(|(at, region)| {
+            let service = Service::of_domain_at_level(NAMES[at], 100 + at as u64, level);
+            Domain::of(service.without_deletion_protection(), region)
+        }))
     }
 
     pub(crate) fn linked() -> Self {
-        let mut world = Self::unlinked();
+        Self::linked_at_level(Feature::LEVEL_MAX)
+    }
+
+    pub(crate) fn linked_at_level(level: u32) -> Self {
+        let mut world = Self::unlinked_at_level(level);
         [(EU, IE), (EU, US), (IE, US)].into_iter().for_each(|(a, b)| world.link(a, b));
         world
     }

@@ -11,7 +11,6 @@ use conclave_proto::{Feature, record, v1};
 use conclave_seal::approval;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_store::feature_level;
 
 use crate::common::{Service, created, tags};
 
@@ -59,7 +58,6 @@ fn create(pairs: &[(&str, &str)]) -> v1::CreateKeyRequest {
 impl Service {
     fn with_regions() -> Self {
         let mut service = Self::new();
-        service.store.write(vec![feature_level::raise_to(Feature::Regions.level())]);
         service.place("fra,par");
         service
     }

@@ -136,7 +136,7 @@ fn scans_find_the_keys_of_every_page() {
 /// A node of the previous release cannot decode a guard on a new kind of record.
 #[test]
 fn before_the_feature_level_no_txn_names_the_new_records() {
-    let mut service = Service::new();
+    let mut service = Service::before(Feature::Regions);
     let key = service.tagged_key(&[("a", "b")]);
     let new = [Kind::Residency, Kind::Placement].map(RecordId::singleton);
     for request in crate::every_request::every_request(&key, &key, b"x") {
@@ -147,6 +147,6 @@ fn before_the_feature_level_no_txn_names_the_new_records() {
         }
     }
     assert_has(&service.put_rules(&[eu()], Vec::new()), "conclave upgrade finalize");
-    service.store.write(vec![feature_level::raise_to(Feature::Regions.level())]);
+    service.raise_to(Feature::Regions.level());
     assert_has(&service.put_rules(&[eu()], Vec::new()), "conclave domain set");
 }

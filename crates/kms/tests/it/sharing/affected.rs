@@ -11,7 +11,7 @@ use super::*;
 use crate::authorization::identity::remove_issuer;
 use crate::common::caller;
 
-fn show(account: &str, entry: &Entry) -> Option<Entry> {
+pub(super) fn show(account: &str, entry: &Entry) -> Option<Entry> {
     let view = AccountView {
         account: account.into(),
         name: "team".into(),
@@ -24,7 +24,6 @@ fn show(account: &str, entry: &Entry) -> Option<Entry> {
 #[test]
 fn the_owner_sees_a_foreign_decrypt_and_the_caller_sees_a_missing_key() {
     let mut service = teams();
-    service.store.write(vec![feature_level::raise_to(Feature::TrueKeyAccounts.level())]);
     let without_key = service.store.clone();
     let key = TeamKey::create(&mut service, "pay.ada");
     let ciphertext = key.ciphertext(&mut service);

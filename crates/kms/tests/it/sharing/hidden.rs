@@ -1,13 +1,16 @@
 //! A foreign key that is not shared looks like a key that does not exist.
 
-use conclave_proto::audit;
+use conclave_proto::{Feature, audit};
 
+use super::affected::show;
 use super::*;
 
-/// The refusal and the audit entry of each way to name the key.
+/// The refusal and the audit entry of each way to name the key. Where an entry names the key's true
+/// account, the result has the entry as the caller's account sees it.
 fn probe(
     service: &mut Service,
     user: &str,
+    account: &str,
     key: &TeamKey,
     ciphertext: &[u8],
     grant_token: &str,
@@ -31,7 +34,15 @@ fn probe(
     let caller = crate::common::caller(user, "probe");
     let decide = |request: Result<Request, _>| {
         let plan = service.decide(&caller, &request.unwrap());
-        (plan.reply.unwrap_err(), service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry)
+        let mut entry = service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
+        if Feature::TrueKeyAccounts.is_in(service.store.state().feature_level()) {
+            entry = match account {
+                // The first account's auditors see the whole domain.
+                ACCOUNT => audit::Entry::default(),
+                _ => show(account, &entry).unwrap(),
+            };
+        }
+        (plan.reply.unwrap_err(), entry)
     };
     requests.into_iter().map(decide).collect()
 }
@@ -43,8 +54,11 @@ fn nothing_that_one_side_does_alone_shows_in_a_refusal_or_its_entry() {
         ("pay.ada", "olga", "app", ACCOUNT),
         ("ada", "shop.olga", "shop.app", SHOP),
     ] {
-        for is_named_by_caller in [true, false] {
-            let mut service = teams();
+        let levels = [Feature::LEVEL_MAX, Feature::TrueKeyAccounts.level() - 1];
+        for (level, is_named_by_caller) in
+            levels.into_iter().flat_map(|it| [(it, true), (it, false)])
+        {
+            let mut service = add_teams(Service::at_level(level));
             let named = keys_of(if owner == "ada" { ACCOUNT } else { PAY });
             let resources = if is_named_by_caller { vec!["*", &named] } else { vec!["*"] };
             let_app_use(&mut service, operator, &resources);
@@ -57,8 +71,9 @@ fn nothing_that_one_side_does_alone_shows_in_a_refusal_or_its_entry() {
             let grantee = if is_named_by_caller { "uma".into() } else { iam(account, "root") };
             let grant: v1::CreateGrantResponse =
                 fetch(&mut service, owner, key.grant(&grantee, &["Decrypt", "RetireGrant"]));
-            let look =
-                |service: &mut Service| probe(service, user, &key, &ciphertext, &grant.grant_token);
+            let look = |service: &mut Service| {
+                probe(service, user, account, &key, &ciphertext, &grant.grant_token)
+            };
 
             let enabled = look(&mut service);
             let key_id = key.id.clone();

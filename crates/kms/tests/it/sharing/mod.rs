@@ -8,8 +8,8 @@ mod rule;
 mod separation;
 
 use conclave_kms::{Refusal, Request, Response};
-use conclave_proto::{Feature, record, v1};
-use conclave_store::{Kind, RecordId, Write, feature_level};
+use conclave_proto::{record, v1};
+use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -26,8 +26,10 @@ const NOT_FOUND: &str = "NotFoundException";
 /// A domain with the accounts `pay` and `shop`, whose principals are named like those of the first
 /// account. `app`, `pay.app` and `shop.app` hold a role `app`, which allows nothing yet.
 fn teams() -> Service {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level())]);
+    add_teams(Service::new())
+}
+
+fn add_teams(mut service: Service) -> Service {
     let mut index = record::AccountIndex::default();
     for (name, id) in [("pay", PAY), ("shop", SHOP)] {
         let keys_max = TEAM_KEYS_MAX;

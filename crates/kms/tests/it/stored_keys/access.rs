@@ -2,7 +2,6 @@
 
 use conclave_kms::access::Settings;
 use conclave_proto::Feature;
-use conclave_store::feature_level;
 use serde_json::{Value, json};
 
 use super::*;
@@ -202,8 +201,7 @@ fn every_account_has_stored_keys_and_shares_none_even_with_a_shared_parent() {
 /// An older node stops at a txn with a new kind, and cannot parse a policy with a new action.
 #[test]
 fn below_the_level_no_txn_and_no_policy_names_stored_keys() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::StoredKeys.level() - 1)]);
+    let mut service = Service::before(Feature::StoredKeys);
     service.add_role_holder("olga", KEEPER, &allow(&["kms:*"]));
     let [parent, doomed] = ["", ""].map(|alias| service.key(alias));
     service.must("ada", schedule_deletion(&doomed));
@@ -228,6 +226,6 @@ fn below_the_level_no_txn_and_no_policy_names_stored_keys() {
     assert_eq!(service.call("ada", naming("kms:Get*")).verdict(), "ok");
     let refused = service.call("ada", naming("kms:*StoredKey"));
     assert_eq!(refused.verdict(), "MalformedPolicyDocumentException");
-    service.store.write(vec![feature_level::raise_to(Feature::StoredKeys.level())]);
+    service.raise_to(Feature::StoredKeys.level());
     assert_eq!(service.call("ada", naming("kms:*StoredKey")).verdict(), "ok");
 }

@@ -10,9 +10,9 @@ fn with_dashes(id: &str) -> String {
 
 #[test]
 fn an_external_id_is_unique_under_its_parent_until_the_final_deletion() {
-    let (mut service, parent) = with_parent();
+    let (mut service, parent) = add_parent(Service::before(Feature::MovedStoredKeys));
     assert!(attempt(&mut service, import(&parent, "7")).starts_with("UnsupportedOperation"));
-    service.allow_moved_keys();
+    service.raise_to(Feature::LEVEL_MAX);
     let id = service.store_key(import(&parent, "7"));
     // Later releases must derive the same id.
     assert_eq!(
@@ -43,7 +43,6 @@ fn an_external_id_is_unique_under_its_parent_until_the_final_deletion() {
 #[test]
 fn an_external_id_is_any_text_but_no_spelling_of_an_own_id() {
     let (mut service, parent) = with_parent();
-    service.allow_moved_keys();
     let own = service.store_key(create(&parent, ""));
     for spelling in [own.clone(), own.to_uppercase(), with_dashes(&own)] {
         assert_eq!(attempt(&mut service, import(&parent, &spelling)), TAKEN);

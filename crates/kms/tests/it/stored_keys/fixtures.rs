@@ -1,9 +1,8 @@
 //! Requests on stored keys, and a principal who may send them.
 
 use conclave_proto::record::{StoredKeyAttribute, StoredKeyKind, StoredKeyState, StoredKeyType};
+use conclave_proto::v1;
 use conclave_proto::v1::update_stored_key_request::Change;
-use conclave_proto::{Feature, v1};
-use conclave_store::feature_level;
 use serde_json::{Value, json};
 
 use crate::common::{CallResult, Service};
@@ -84,15 +83,10 @@ pub(crate) fn allow_stored_keys() -> Value {
 }
 
 impl Service {
-    /// Raises the feature level, and adds the [`KEEPER`].
+    /// Adds the [`KEEPER`].
     pub(crate) fn with_keeper(mut self) -> Self {
-        self.store.write(vec![feature_level::raise_to(Feature::StoredKeys.level())]);
         self.add_role_holder("olga", KEEPER, &allow_stored_keys());
         self
-    }
-
-    pub(crate) fn allow_moved_keys(&mut self) {
-        self.store.write(vec![feature_level::raise_to(Feature::MovedStoredKeys.level())]);
     }
 
     /// Lets `operator` create a role, and a principal of the same name who holds it.

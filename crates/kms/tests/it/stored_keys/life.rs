@@ -183,7 +183,8 @@ fn a_name_has_one_holder_under_each_parent() {
     service.must(KEEPER, rename(&parent, &second, "b", "a"));
     assert_eq!(service.stored_ids(locate(&parent, "a")), [second]);
     assert!(service.stored_ids(locate(&parent, "b")).is_empty());
-    assert_eq!(count_records(&service, Kind::StoredKeyName), 1);
+    // The other record, that of the empty name, tells the last change under the parent.
+    assert_eq!(count_records(&service, Kind::StoredKeyName), 2);
 
     let other = service.key("");
     service.store_key(create(&other, "a"));

@@ -132,13 +132,13 @@ fn a_stored_key_must_pass_every_filter() {
 
 #[test]
 fn the_version_changes_with_each_change_under_the_parent_and_with_nothing_else() {
-    let (mut service, parent) = with_parent();
+    let (mut service, parent) = add_parent(Service::before(Feature::MovedStoredKeys));
     let read_version = |service: &mut Service| {
         service.call(KEEPER, list(&parent)).response::<v1::ListStoredKeysResponse>().version
     };
     let [id, sibling] = ["a", "b"].map(|name| service.store_key(create(&parent, name)));
     assert!(read_version(&mut service).is_empty());
-    assert!(conflicts(&mut service, destroy(&parent, &id), Service::allow_moved_keys));
+    assert!(conflicts(&mut service, destroy(&parent, &id), |it| it.raise_to(Feature::LEVEL_MAX)));
     let mut seen = vec![read_version(&mut service)];
     let changes: [Result<Request, Refusal>; 5] = [
         create(&parent, "").try_into(),

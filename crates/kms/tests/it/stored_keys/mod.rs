@@ -13,8 +13,8 @@ use conclave_audit::parameters::parameter;
 use conclave_input::time::DAY_MS;
 use conclave_kms::{Refusal, Request};
 use conclave_proto::record::StoredKeyState;
-use conclave_proto::v1;
 use conclave_proto::v1::update_stored_key_request::Change;
+use conclave_proto::{Feature, v1};
 use conclave_store::{Kind, Outcome, View};
 
 use self::fixtures::*;
@@ -27,7 +27,11 @@ const WRONG_STATE: &str = "KMSInvalidStateException stored-key-state";
 
 /// A domain with the keeper, and the id of a key with the alias `alias/parent`.
 fn with_parent() -> (Service, String) {
-    let mut service = Service::new().with_keeper();
+    add_parent(Service::new())
+}
+
+fn add_parent(service: Service) -> (Service, String) {
+    let mut service = service.with_keeper();
     let parent = service.key("alias/parent");
     (service, parent)
 }

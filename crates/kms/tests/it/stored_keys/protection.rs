@@ -6,7 +6,6 @@ use crate::replication::world::schedule_deletion;
 #[test]
 fn a_parent_is_in_use_until_its_last_stored_key_is_deleted() {
     let mut service = Service::with_default_settings().with_keeper();
-    service.allow_moved_keys();
     let [parent, idle] = ["", ""].map(|alias| service.key(alias));
     let id = service.store_key(create(&parent, ""));
     service.now_ms += 400 * DAY_MS;
@@ -59,14 +58,14 @@ fn only_a_successful_get_is_a_read() {
 
 #[test]
 fn a_deactivation_can_be_undone_and_a_compromise_cannot() {
-    let (mut service, parent) = with_parent();
+    let (mut service, parent) = add_parent(Service::before(Feature::MovedStoredKeys));
     let id =
         service.store_key(v1::CreateStoredKeyRequest { activate: true, ..create(&parent, "disk") });
     let before = service.stored_metadata(&parent, &id);
     service.now_ms += DAY_MS;
     service.must(KEEPER, move_to(&parent, &id, StoredKeyState::Deactivated));
     assert!(attempt(&mut service, reactivate(&parent, &id)).starts_with("UnsupportedOperation"));
-    service.allow_moved_keys();
+    service.raise_to(Feature::LEVEL_MAX);
     assert_eq!(attempt(&mut service, move_to(&parent, &id, StoredKeyState::Active)), WRONG_STATE);
     let entry = service.call(KEEPER, reactivate(&parent, &id)).entry;
     assert_eq!(parameter(&entry, "Reactivate"), Some("true"));

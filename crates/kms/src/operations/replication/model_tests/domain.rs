@@ -53,8 +53,8 @@ pub(super) struct Committed {
 
 impl Domain {
     /// The three domains with active links. The rule `eu` keeps keys with that tag out of `us`.
-    pub(super) fn linked_three() -> [Self; 3] {
-        let mut domains = [0, 1, 2].map(Self::new);
+    pub(super) fn linked_three(level: u32) -> [Self; 3] {
+        let mut domains = [0, 1, 2].map(|number| Self::new(number, level));
         for own in 0..3 {
             for other in [(own + 1) % 3, (own + 2) % 3] {
                 let other = domains[other].clone();
@@ -73,7 +73,7 @@ impl Domain {
         domains
     }
 
-    fn new(number: usize) -> Self {
+    fn new(number: usize, level: u32) -> Self {
         let (name, region) = PLACES[number];
         let mut entropy = SeededEntropy::from_number(number as u64);
         let enrolment_key = HpkePrivateKey::generate(&mut entropy).public().as_bytes().to_vec();
@@ -85,6 +85,7 @@ impl Domain {
             cluster: "test".to_owned(),
             members: vec![(member, SealKind::Operator)],
             split: OperatorSplit::new(1, 1).unwrap(),
+            // No step uses this key. A hybrid one would change all ids, and so the rare histories.
             recovery: RecoveryKind::X25519,
             now_ms: START_MS,
             creator: "first".to_owned(),
@@ -105,7 +106,7 @@ impl Domain {
         };
         let placement = record::Placement { regions: vec![region.into()], ..Default::default() };
         store.write(vec![
-            feature_level::raise_to(Feature::Links.level()),
+            feature_level::raise_to(level),
             Placement::parse(&placement).unwrap().to_write(),
             put(RecordId::singleton(Kind::AccessSettings), &settings.encode_to_vec()),
             put(

@@ -8,10 +8,11 @@ mod invariants;
 mod steps;
 mod world;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use conclave_seeds::Seeds;
+use conclave_proto::Feature;
+use conclave_seeds::{Levels, Seeds};
 
 use self::domain::Domain;
 use self::steps::FIRST_FOCUSED_SEED;
@@ -28,18 +29,22 @@ const RARE_SEEDS: &[u64] = &[
 #[test]
 fn histories_keep_the_invariants_and_heal() {
     let usual = (0..40).chain(FIRST_FOCUSED_SEED..FIRST_FOCUSED_SEED + 40);
-    let seeds = Seeds::from_env(usual.chain(RARE_SEEDS.iter().copied()));
+    let levels = Levels::having(Feature::Links);
+    let seeds =
+        Seeds::from_env(usual.chain(RARE_SEEDS.iter().copied()).chain(levels.older_seeds()));
     let threads = std::thread::available_parallelism().unwrap().get();
     let run_share = || {
-        let (domains, mut counts, mut failed) = (Domain::linked_three(), Counts::new(), Vec::new());
+        let (mut by_level, mut counts, mut failed) = (BTreeMap::new(), Counts::new(), Vec::new());
         for seed in seeds.iter() {
-            let mut world = World::new(&domains, seed);
+            let level = levels.draw(seed);
+            let domains = by_level.entry(level).or_insert_with(|| Domain::linked_three(level));
+            let mut world = World::new(domains, seed);
             let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
             if seeds.is_single() {
                 println!("{}", world.log.join("\n"));
             }
             if ended.is_err() {
-                println!("CONCLAVE_SEED={seed} prints this history");
+                println!("CONCLAVE_SEED={seed} prints this history, at feature level {level}");
                 failed.push(seed);
             }
             world.counts.into_iter().for_each(|(what, n)| *counts.entry(what).or_default() += n);
@@ -73,7 +78,7 @@ fn histories_keep_the_invariants_and_heal() {
 
 #[test]
 fn the_model_finds_a_planted_bug_in_each_invariant() {
-    let domains = Domain::linked_three();
+    let domains = Domain::linked_three(Feature::LEVEL_MAX);
     for (bug, expected) in [
         (Bug::LoserVersionsDropped, "invariant 1"),
         (Bug::SuspendedCopySkipped, "invariant 2"),

@@ -1,5 +1,7 @@
 //! No single operator gives a subject more rights.
 
+use conclave_proto::Feature;
+
 use super::*;
 
 const UNAPPROVED: &str = "needs the approvals of k operators";
@@ -155,8 +157,7 @@ fn the_largest_trusts_fit_a_record_a_txn_and_a_session_token() {
 
 #[test]
 fn below_level_6_no_txn_names_the_new_records() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(5)]);
+    let mut service = Service::before(Feature::WorkloadIdentity);
     service.add_holder("app", allow("*"));
     let issuer = service.issuer_request("k8s", &[1]);
     assert_fails(service.call("olga", issuer), "upgrade finalize");

@@ -55,15 +55,14 @@ fn a_trust_reaches_the_claims_of_real_issuers() {
 
 #[test]
 fn a_path_needs_its_level_and_an_older_trust_never_becomes_one() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::NestedClaims.level() - 1)]);
+    let mut service = Service::before(Feature::NestedClaims);
     service.add_holder("app", allow("*"));
     service.put_issuer("k8s", &[1]);
     let early = service.trust_request("app", trust_for("/a/b", "new"));
     assert_fails(service.call("olga", early), "upgrade finalize");
     service.add_trust("app", v1::TrustInfo { has_claim_paths: false, ..trust_for("/a/b", "old") });
 
-    service.store.write(vec![feature_level::raise_to(Feature::NestedClaims.level())]);
+    service.raise_to(Feature::NestedClaims.level());
     service.add_trust("app", trust_for("/a/b", "new"));
     assert!(is_admitted(&mut service, json!({ "/a/b": "old" })));
     assert!(!is_admitted(&mut service, json!({ "a": { "b": "old" } })));

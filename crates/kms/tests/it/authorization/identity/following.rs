@@ -152,14 +152,13 @@ fn the_terms_need_an_exact_https_url_a_few_cas_and_a_limited_age() {
 
 #[test]
 fn following_needs_its_feature_level_and_approvals_of_exactly_its_terms() {
-    let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::FollowedIssuers.level() - 1)]);
+    let mut service = Service::before(Feature::FollowedIssuers);
     service.put_issuer("k8s", &[1]);
     let approved = service.follow_request("k8s", "conclave");
     assert_fails(service.call("olga", approved.clone()), "needs feature level 10");
     assert_fails(service.call("olga", end_sessions()), "needs feature level 10");
 
-    service.store.write(vec![feature_level::raise_to(FEATURE_LEVEL)]);
+    service.raise_to(Feature::LEVEL_MAX);
     assert_fails(service.call("olga", unfollow()), "has fixed keys");
     for other in [
         v1::KeySource { url: "https://other.test/keys".into(), ..source() },

@@ -21,7 +21,7 @@ use conclave_proto::record;
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::approval;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_store::{FEATURE_LEVEL, Kind, Outcome, RecordId, View, Write, feature_level};
+use conclave_store::{Kind, Outcome, RecordId, View, Write};
 use prost::Message;
 
 use super::*;
@@ -96,7 +96,6 @@ fn allow(action: &str) -> Value {
 /// A domain whose role `app` allows everything, and trusts `pod:*` of the issuer `k8s`.
 fn trusting() -> Service {
     let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(FEATURE_LEVEL)]);
     service.key(KEY);
     service.add_holder("app", allow("*"));
     service.put_issuer("k8s", &[1]);
