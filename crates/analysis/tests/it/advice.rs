@@ -198,7 +198,6 @@ fn check_setup(teams: &Teams, seed: u64, tally: &mut Tally) {
 
 #[test]
 fn real_requests_gain_nothing_from_a_proposal_that_it_does_not_announce() {
-    let teams = Teams::new();
     let situations = [
         "tags of a new key",
         "exemption",
@@ -209,5 +208,5 @@ fn real_requests_gain_nothing_from_a_proposal_that_it_does_not_announce() {
         "other actions",
         "other keys",
     ];
-    check_seeds(8, &situations, |seed, tally| check_setup(&teams, seed, tally));
+    check_seeds(8, &situations, check_setup);
 }

@@ -200,7 +200,7 @@ pub(crate) fn read_model_as(domain: &TestDomain, auditor: &str, account: CallerA
             account: account.further_id().unwrap_or(ACCOUNT).into(),
         },
         account,
-        feature_level: u32::MAX,
+        feature_level: domain.feature_level(),
         now_ms: domain.now_ms().unwrap(),
         caller: auditor.into(),
         node_region: NAME.into(),

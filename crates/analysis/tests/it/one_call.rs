@@ -257,10 +257,9 @@ fn check_setup(teams: &Teams, seed: u64, tally: &mut Tally) {
 
 #[test]
 fn the_answer_names_everybody_whose_real_requests_reach_the_key_after_one_call() {
-    let teams = Teams::new();
     let situations = [&WAYS[..], &["session", "confirmed row", "no row"][..]].concat();
-    check_seeds(24, &situations, |seed, tally| {
-        teams.domain.with_rollback(|| check_setup(&teams, seed, tally));
+    check_seeds(24, &situations, |teams, seed, tally| {
+        teams.domain.with_rollback(|| check_setup(teams, seed, tally));
     });
 }
 

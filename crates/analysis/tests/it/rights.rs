@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use conclave_analysis::access::{Key, Right, who_can};
 use conclave_kms::Caller;
 use conclave_kms::access::default_key_policy;
-use conclave_proto::v1;
-use conclave_seeds::Seeds;
+use conclave_proto::{Feature, v1};
+use conclave_seeds::{Levels, Seeds};
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
 
@@ -130,14 +130,15 @@ fn statement(dice: &mut Dice, is_of_key: bool) -> Value {
 struct Setup {
     domain: TestDomain,
     key: Key,
-    session: Caller,
+    /// Absent below the level of workload identity.
+    session: Option<Caller>,
     /// By tenant. Empty for an HMAC key.
     ciphertexts: BTreeMap<Option<&'static str>, Vec<u8>>,
 }
 
 impl Setup {
-    fn generate(dice: &mut Dice) -> Self {
-        let domain = TestDomain::default();
+    fn generate(dice: &mut Dice, level: u32) -> Self {
+        let domain = TestDomain::at_level(level);
         let mut settings = conclave_kms::access::Settings::default().info().clone();
         settings.mode = dice.pick(&["strict", "aws"]).into();
         must(&domain, "operator", v1::PutAccessSettingsRequest { settings: Some(settings) });
@@ -159,11 +160,13 @@ impl Setup {
             );
         }
         give_role(&domain, dice.pick(&USERS), "key-user");
-        let session = log_in(
-            &domain,
-            dice.pick(&["r0", "r1", "key-user", "key-administrator"]),
-            dice.pick(&["job:1", "job:*"]),
-        );
+        let session = Feature::WorkloadIdentity.is_in(level).then(|| {
+            log_in(
+                &domain,
+                dice.pick(&["r0", "r1", "key-user", "key-administrator"]),
+                dice.pick(&["job:1", "job:*"]),
+            )
+        });
 
         let is_hmac = dice.chance(15);
         let (spec, usage) = if is_hmac { ("HMAC_256", "GENERATE_VERIFY_MAC") } else { ("", "") };
@@ -213,8 +216,8 @@ impl Setup {
                 ])
                 .filter(|_| !is_hmac);
             // An issuer without the right leaves no grant.
-            let issuer =
-                dice.pick(&[caller("admin"), caller("admin"), caller("ann"), session.clone()]);
+            let other = session.clone().unwrap_or_else(|| caller("bob"));
+            let issuer = dice.pick(&[caller("admin"), caller("admin"), caller("ann"), other]);
             let _ = execute(&domain, &issuer, request.try_into().unwrap());
         }
         if dice.chance(15) {
@@ -294,11 +297,12 @@ impl Setup {
 
 #[test]
 fn the_answer_predicts_real_requests_of_every_principal() {
-    let seeds = Seeds::from_env(0..20);
+    let levels = Levels::all();
+    let seeds = Seeds::from_env((0..20).chain(levels.older_seeds()));
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in seeds.iter() {
         let dice = &mut Dice::new(seed);
-        let setup = Setup::generate(dice);
+        let setup = Setup::generate(dice, levels.draw(seed));
         let model = read_model(&setup.domain);
         let rights = who_can(&model, &setup.key).rights;
         let (uses, tenants): (&[&str], _) = match setup.ciphertexts.is_empty() {
@@ -308,8 +312,7 @@ fn the_answer_predicts_real_requests_of_every_principal() {
                 &TENANTS[..],
             ),
         };
-        for from in model.principals.keys().map(|name| caller(name)).chain([setup.session.clone()])
-        {
+        for from in model.principals.keys().map(|name| caller(name)).chain(setup.session.clone()) {
             let info = model.principals.get(&from.principal).cloned().unwrap_or_default();
             let own =
                 || rights.iter().filter(|it| it.principal.replace('*', "1") == from.principal);

@@ -7,8 +7,9 @@ use conclave_analysis::access::Key;
 use conclave_kms::access::Settings;
 use conclave_kms::{Caller, Refusal, Request};
 use conclave_policy::{Policy, PolicyKind};
+use conclave_proto::Feature;
 use conclave_proto::v1;
-use conclave_seeds::Seeds;
+use conclave_seeds::{Levels, Seeds};
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
 
@@ -82,8 +83,8 @@ pub(crate) struct Installed {
 }
 
 impl Teams {
-    pub(crate) fn new() -> Self {
-        let domain = TestDomain::default();
+    fn new(level: u32) -> Self {
+        let domain = TestDomain::at_level(level);
         let keys = TEAMS.map(|team| {
             let tags = vec![tag("team", team), tag("stage", "live")];
             let alias = format!("alias/{team}");
@@ -269,9 +270,20 @@ impl Tally {
 
 /// Checks the [`Seeds`], of which `count` are fixed, and a few more while one of the `situations`
 /// has not occurred.
-pub(crate) fn check_seeds(count: u64, situations: &[&str], check: impl Fn(u64, &mut Tally)) {
+pub(crate) fn check_seeds(
+    count: u64,
+    situations: &[&str],
+    check: impl Fn(&Teams, u64, &mut Tally),
+) {
     const FURTHER_SEEDS_MAX: u64 = 60;
-    let seeds = Seeds::from_env(0..count);
+    // Each setup has a session.
+    let levels = Levels::having(Feature::WorkloadIdentity);
+    let seeds = Seeds::from_env((0..count).chain(levels.older_seeds()));
+    let mut by_level = BTreeMap::new();
+    let mut check = |seed, tally: &mut Tally| {
+        let level = levels.draw(seed);
+        check(by_level.entry(level).or_insert_with(|| Teams::new(level)), seed, tally);
+    };
     let mut tally = Tally::default();
     for seed in seeds.iter() {
         check(seed, &mut tally);

@@ -49,8 +49,15 @@ struct DomainState {
 
 impl Default for TestDomain {
     fn default() -> Self {
+        Self::at_level(FEATURE_LEVEL)
+    }
+}
+
+impl TestDomain {
+    /// A domain at any feature level, for searches and for the tests of gates.
+    pub fn at_level(level: u32) -> Self {
         let domain = Self {
-            state: Mutex::new(DomainState::new()),
+            state: Mutex::new(DomainState::new(level)),
             unauthenticated: 0.into(),
             admissions_left: u64::MAX.into(),
         };
@@ -61,9 +68,12 @@ impl Default for TestDomain {
         }
         domain
     }
-}
 
-impl TestDomain {
+    /// The feature level of the domain.
+    pub fn feature_level(&self) -> u32 {
+        self.lock().store.state().feature_level()
+    }
+
     /// Executes a protocol message as `principal`, and returns the response message.
     pub fn call<R: TryFrom<Response>>(
         &self,
@@ -215,7 +225,7 @@ impl KeyService for TestDomain {
 }
 
 impl DomainState {
-    fn new() -> Self {
+    fn new(level: u32) -> Self {
         let mut entropy = SeededEntropy::from_number(1);
         let enrolment_key = HpkePrivateKey::generate(&mut entropy).public().as_bytes().to_vec();
         let name = "n1".to_owned();
@@ -226,14 +236,14 @@ impl DomainState {
             cluster: "test".to_owned(),
             members: vec![(member, SealKind::Operator)],
             split: OperatorSplit::new(2, 3).expect("2 of 3 is a valid split"),
-            recovery: RecoveryKind::X25519,
+            recovery: RecoveryKind::at_level(level),
             now_ms: now_ms(),
             creator: "operator".to_owned(),
         };
-        let created = init_domain(&input, &mut entropy).expect("the input is valid");
+        let mut created = init_domain(&input, &mut entropy).expect("the input is valid");
+        created.writes.extend(feature_level::initial_write([level]));
         let mut store = MemoryStore::new(created.keyring.domain().0);
         store.write(created.writes);
-        store.write(vec![feature_level::raise_to(FEATURE_LEVEL)]);
         let shares = created.operator_shares.iter().map(|it| OperatorShare::from_text(it.expose()));
         Self {
             store,

@@ -27,7 +27,10 @@ const SHOP: Team = Team { name: "shop", id: "222222222222" };
 
 /// In each account, the principal `admin` has all built-in roles.
 fn domain_with_teams() -> TestDomain {
-    let domain = TestDomain::default();
+    add_teams(TestDomain::default())
+}
+
+fn add_teams(domain: TestDomain) -> TestDomain {
     for team in [PAY, SHOP] {
         let request = v1::CreateAccountRequest {
             name: team.name.into(),

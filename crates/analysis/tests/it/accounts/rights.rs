@@ -2,12 +2,13 @@
 
 use conclave_analysis::access::{Right, who_can};
 use conclave_kms::Request;
+use conclave_proto::Feature;
 use conclave_proto::v1;
-use conclave_seeds::Seeds;
+use conclave_seeds::{Levels, Seeds};
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
 
-use super::{FIRST, PAY, SHOP, Team, allow, domain_with_teams, encryption};
+use super::{FIRST, PAY, SHOP, Team, add_teams, allow, encryption};
 use crate::common::*;
 
 /// The principals of each account, with their roles. `r0` and `r1` name the key's account, and
@@ -96,8 +97,8 @@ fn statement(dice: &mut Dice) -> Value {
     statement
 }
 
-fn domain_with_users(owner: Team) -> TestDomain {
-    let domain = domain_with_teams();
+fn domain_with_users(owner: Team, level: u32) -> TestDomain {
+    let domain = add_teams(TestDomain::at_level(level));
     for team in [FIRST, PAY, SHOP] {
         for role in ["r0", "r1"] {
             team.create_role(&domain, role, &owner.all_keys());
@@ -139,11 +140,13 @@ fn request(operation: &str, arn: &str, tenant: Option<&str>) -> Request {
 #[test]
 fn the_answer_predicts_real_requests_of_other_accounts() {
     let mut allowed = 0;
-    let seeds = Seeds::from_env(0..8);
+    let levels = Levels::having(Feature::Accounts);
+    let seeds = Seeds::from_env((0..8).chain(levels.older_seeds()));
     for seed in seeds.iter() {
+        let level = levels.draw(seed);
         for owner in [FIRST, PAY] {
             // A domain that served all seeds would reach its quota of keys in a long search.
-            let domain = &domain_with_users(owner);
+            let domain = &domain_with_users(owner, level);
             let model = &owner.model(domain);
             let dice = &mut Dice::new(seed);
             let metadata = owner.create_key(domain, "");
@@ -184,7 +187,7 @@ fn the_answer_predicts_real_requests_of_other_accounts() {
 
 #[test]
 fn a_further_account_has_no_route_through_the_settings_and_no_foreign_name_counts_as_its_own() {
-    let domain = domain_with_users(PAY);
+    let domain = domain_with_users(PAY, Feature::LEVEL_MAX);
     PAY.create_principal(&domain, "olga", &["operator"]);
     let named = [PAY.iam("user/pay.olga"), SHOP.iam("user/shop.ann"), SHOP.iam("role/r0")];
     let statements = named.iter().map(|arn| allow(arn)).collect();
