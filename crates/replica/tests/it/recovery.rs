@@ -41,10 +41,10 @@ fn lone() -> PeerNode {
     PeerNode { name: "lone".to_owned(), peer: "127.0.0.1:1".to_owned() }
 }
 
-/// Three replicas that have committed `count` numbers, and are stopped.
+/// Three replicas that have committed the numbers below `count`, and are stopped.
 async fn stopped(tweak: Tweak, count: u64) -> Cluster {
     let mut cluster = Cluster::initialized(3, tweak).await;
-    for number in 0..count {
+    for number in 1..count {
         cluster.commit(number % 3 + 1, number).await;
     }
     cluster.converge().await;
@@ -82,7 +82,7 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     assert_eq!(node.status().voters, [raft_id]);
     let numbers: Vec<u64> = all_chain_entries(node).iter().map(number_of).collect();
     assert_eq!(numbers, (0..=count).collect::<Vec<_>>());
-    for number in 0..=count {
+    for number in 1..=count {
         let blob = node.view().blob(&record(number)).unwrap().unwrap();
         assert_eq!(blob[..8], number.to_be_bytes());
     }

@@ -1,6 +1,6 @@
 //! The record with the feature level. `scripts/soak upgrade` raises the level with a second build.
 
-use conclave_store::{FEATURE_LEVEL, Fatal, Write, feature_level};
+use conclave_store::{FEATURE_LEVEL, Fatal, MemoryStore, Write, feature_level};
 
 use crate::common::*;
 
@@ -27,7 +27,7 @@ fn a_new_domain_starts_at_the_highest_level_that_all_members_support() {
 
 #[test]
 fn no_write_lowers_the_level() {
-    let mut store = store();
+    let mut store = MemoryStore::new(DOMAIN);
     let writes = [
         feature_level::raise_to(FEATURE_LEVEL),
         feature_level::raise_to(0),

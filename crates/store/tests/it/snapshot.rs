@@ -69,12 +69,13 @@ fn a_large_session_spans_items() {
 #[test]
 fn a_blob_that_is_not_the_one_applied_makes_no_snapshot() {
     let store = varied();
+    let record = conclave_store::feature_level::RECORD;
     let corrupted = |_: &RecordId| Ok::<_, ()>(b"rot".to_vec());
     let error = store.state().snapshot_items(vec![], corrupted).find_map(Result::err);
-    assert_eq!(error, Some(SnapshotError::Damaged { record: key(1) }));
+    assert_eq!(error, Some(SnapshotError::Damaged { record }));
     let unreadable = |_: &RecordId| Err::<Vec<u8>, _>("disk");
     let error = store.state().snapshot_items(vec![], unreadable).find_map(Result::err);
-    assert_eq!(error, Some(SnapshotError::Blob { record: key(1), source: "disk" }));
+    assert_eq!(error, Some(SnapshotError::Blob { record, source: "disk" }));
 }
 
 /// A limit, a count or the state digest detects every alteration below.
@@ -97,8 +98,8 @@ fn altered_items_are_refused() {
         idempotency_key
     }
     type Alter = fn(&mut Item);
-    // Items: 0 header, 1 and 2 records, 3 and 4 sessions, 5 idempotency key, 6 trailer.
-    let altered: [(usize, Alter, &str); 34] = [
+    // Items: 0 header, 1 level, 2 and 3 records, 4 and 5 sessions, 6 idempotency key, 7 trailer.
+    let altered: [(usize, Alter, &str); 35] = [
         (0, |i| header(i).format = 2, "Format"),
         (0, |i| header(i).feature_level = conclave_store::FEATURE_LEVEL + 1, "FeatureLevel"),
         (0, |i| header(i).feature_level = 0, "Header"),
@@ -117,22 +118,23 @@ fn altered_items_are_refused() {
         (0, |i| header(i).segment_bytes = u64::MAX, "Header"),
         (0, |i| header(i).idempotency_horizon_ms = Some(0), "Header"),
         (0, |i| header(i).raft = vec![0; (64 << 10) + 1], "Header"),
-        (0, |i| header(i).applied_index = 3, "Session"),
-        (1, |i| record(i).id[0] = 99, "Record"),
-        (1, |i| record(i).id[1] = 99, "Order"),
-        (1, |i| record(i).blob.push(0), "StateDigest"),
-        (1, |i| record(i).blob = vec![0; (64 << 10) + 1], "BlobTooLarge"),
-        (3, |i| session(i).nonce.truncate(15), "Session"),
-        (3, |i| session(i).raft_id = 0, "Session"),
-        (3, |i| session(i).floor = 1, "Session"),
-        (3, |i| session(i).outcomes.swap(0, 1), "Session"),
-        (3, |i| session(i).outcomes[0].result = None, "Session"),
-        (4, |i| session(i).raft_id = 1, "Session"),
-        (4, |i| session(i).session = 99, "Session"),
-        (5, |i| idempotency_key(i).idempotency_key.truncate(31), "IdempotencyKey"),
-        (5, |i| idempotency_key(i).response = vec![0; 257], "IdempotencyKey"),
-        (5, |i| idempotency_key(i).revision = None, "IdempotencyKey"),
-        (5, |i| idempotency_key(i).time_ms += 1, "IdempotencyKey"),
+        (0, |i| header(i).applied_index = 3, "Header"),
+        (0, |i| (header(i).applied_index, header(i).last_change_index) = (3, 3), "Session"),
+        (2, |i| record(i).id[0] = 99, "Record"),
+        (2, |i| record(i).id[1] = 99, "Order"),
+        (2, |i| record(i).blob.push(0), "StateDigest"),
+        (2, |i| record(i).blob = vec![0; (64 << 10) + 1], "BlobTooLarge"),
+        (4, |i| session(i).nonce.truncate(15), "Session"),
+        (4, |i| session(i).raft_id = 0, "Session"),
+        (4, |i| session(i).floor = 1, "Session"),
+        (4, |i| session(i).outcomes.swap(0, 1), "Session"),
+        (4, |i| session(i).outcomes[0].result = None, "Session"),
+        (5, |i| session(i).raft_id = 1, "Session"),
+        (5, |i| session(i).session = 99, "Session"),
+        (6, |i| idempotency_key(i).idempotency_key.truncate(31), "IdempotencyKey"),
+        (6, |i| idempotency_key(i).response = vec![0; 257], "IdempotencyKey"),
+        (6, |i| idempotency_key(i).revision = None, "IdempotencyKey"),
+        (6, |i| idempotency_key(i).time_ms += 1, "IdempotencyKey"),
     ];
     let whole = items(&varied());
     for (number, (at, alter, expected)) in altered.into_iter().enumerate() {
@@ -185,7 +187,7 @@ fn altered_child_sets_are_refused() {
         record(item).last_use.as_mut().unwrap()
     }
     type Alter = fn(&mut Item);
-    // Items: 0 header, 1 key 1, 2 grant 2, 3 grant 3, 4 and 5 child sets, 6 session, 7 trailer.
+    // Items: 0 header, 1 level, 2 key 1, 3 and 4 grants, 5 and 6 child sets, 7 session, 8 trailer.
     let altered: [(usize, Alter, &str); 16] = [
         (
             0,
@@ -196,38 +198,38 @@ fn altered_child_sets_are_refused() {
             },
             "Count",
         ),
-        (1, |i| last_use(i).time_ms += 1, "LastUse"),
-        (1, |i| last_use(i).audit_index = 3, "LastUse"),
-        (1, |i| last_use(i).audit_index = 1, "StateDigest"),
-        (1, |i| last_use(i).operation = 8, "StateDigest"),
-        (1, |i| record(i).last_use = None, "StateDigest"),
-        (2, |i| record(i).parent.clear(), "ChildSet"),
-        (2, |i| record(i).parent.truncate(16), "Record"),
-        (2, |i| record(i).parent[0] = 99, "Record"),
-        (2, |i| record(i).parent = record(i).id.clone(), "OwnParent"),
-        (2, |i| record(i).parent = key(1).to_bytes().to_vec(), "ChildSet"),
-        (4, |i| child_set(i).child_set = None, "ChildSet"),
-        (4, |i| child_set(i).child_set.as_mut().unwrap().kind = 65, "ChildSet"),
-        (4, |i| child_set(i).chain.truncate(15), "ChildSet"),
-        (4, |i| child_set(i).chain[0] ^= 1, "StateDigest"),
+        (2, |i| last_use(i).time_ms += 1, "LastUse"),
+        (2, |i| last_use(i).audit_index = 3, "LastUse"),
+        (2, |i| last_use(i).audit_index = 1, "StateDigest"),
+        (2, |i| last_use(i).operation = 8, "StateDigest"),
+        (2, |i| record(i).last_use = None, "StateDigest"),
+        (3, |i| record(i).parent.clear(), "ChildSet"),
+        (3, |i| record(i).parent.truncate(16), "Record"),
+        (3, |i| record(i).parent[0] = 99, "Record"),
+        (3, |i| record(i).parent = record(i).id.clone(), "OwnParent"),
+        (3, |i| record(i).parent = key(1).to_bytes().to_vec(), "ChildSet"),
+        (5, |i| child_set(i).child_set = None, "ChildSet"),
+        (5, |i| child_set(i).child_set.as_mut().unwrap().kind = 65, "ChildSet"),
+        (5, |i| child_set(i).chain.truncate(15), "ChildSet"),
+        (5, |i| child_set(i).chain[0] ^= 1, "StateDigest"),
         (
-            5,
+            6,
             |i| child_set(i).child_set.as_mut().unwrap().parent = key(1).to_bytes().to_vec(),
             "Order",
         ),
     ];
     let whole = items(&with_child_sets());
-    assert_eq!(whole.len(), 8);
+    assert_eq!(whole.len(), 9);
     for (number, (at, alter, expected)) in altered.into_iter().enumerate() {
         let mut items = whole.clone();
         alter(items[at].item.as_mut().unwrap());
         let error = format!("{:?}", restore(items).unwrap_err());
         assert!(error.starts_with(expected), "case {number}: {error}, not {expected}");
     }
-    for at in 4..6 {
+    for at in 5..7 {
         let mut missing = whole.clone();
         missing.remove(at);
-        let Some(Item::Trailer(trailer)) = &mut missing[6].item else { panic!() };
+        let Some(Item::Trailer(trailer)) = &mut missing[7].item else { panic!() };
         trailer.items -= 1;
         assert!(matches!(restore(missing), Err(RestoreError::Count { field: "child sets", .. })));
     }
@@ -237,7 +239,7 @@ fn altered_child_sets_are_refused() {
 #[test]
 fn order_and_completeness_are_enforced() {
     let whole = items(&varied());
-    assert_eq!(whole.len(), 7);
+    assert_eq!(whole.len(), 8);
     for at in 0..whole.len() {
         let mut missing = whole.clone();
         missing.remove(at);
@@ -265,7 +267,7 @@ proptest! {
     /// Corrupted bytes from a peer or a backup give an error or a valid state, never a panic.
     #[test]
     fn garbage_never_panics(
-        flips in prop::collection::vec((0usize..7, any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        flips in prop::collection::vec((0usize..8, any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut encoded = encode(&items(&varied()));
         for (item, index, byte) in flips {

@@ -44,7 +44,7 @@ async fn a_single_node_commits() {
     let known = node.propose(again, soon()).await.unwrap();
     assert_eq!(known, TxnOutcome::AlreadyApplied { revision: at, response: b"sealed".to_vec() });
 
-    assert_eq!(all_chain_entries(node).iter().map(number_of).collect::<Vec<_>>(), [7, 9]);
+    assert_eq!(all_chain_entries(node).iter().map(number_of).collect::<Vec<_>>(), [0, 7, 9]);
     assert!(node.read_index(soon()).await.unwrap() >= at.log_index.0);
     common::eventually("a checkpoint is applied", async || node.checkpoints().pop()).await;
 }
@@ -68,9 +68,9 @@ async fn three_nodes_commit_from_every_node_at_once() {
         task.await.unwrap();
     }
     let (size, _) = cluster.converge().await;
-    assert_eq!(size, 3 * each);
+    assert_eq!(size, 1 + 3 * each);
     let entries = all_chain_entries(cluster.node(1));
-    assert_eq!(entries.iter().map(number_of).collect::<BTreeSet<_>>().len() as u64, 3 * each);
+    assert_eq!(entries.iter().map(number_of).collect::<BTreeSet<_>>().len() as u64, size);
     assert_eq!(all_chain_entries(cluster.node(2)), entries);
     assert_eq!(all_chain_entries(cluster.node(3)), entries);
     let applied = cluster.node(1).status().applied_index;
@@ -140,7 +140,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
     ));
     cluster.converge().await;
     let numbers: Vec<u64> = all_chain_entries(node).iter().map(number_of).collect();
-    assert!(numbers.starts_with(&[1]) && numbers.contains(&3), "{numbers:?}");
+    assert!(numbers.starts_with(&[0, 1]) && numbers.contains(&3), "{numbers:?}");
     assert!(numbers.iter().filter(|n| **n == 2).count() <= 1);
 }
 

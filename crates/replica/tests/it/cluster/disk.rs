@@ -1,10 +1,11 @@
 //! A replica authenticates its disk.
 
+use conclave_store::FEATURE_LEVEL;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::common::{Cluster, DOMAIN, Tweak, eventually};
+use crate::common::{Cluster, DOMAIN, Tweak, eventually, raise_level};
 use crate::log_support::{append, id, vote};
 use conclave_crypto::Key;
 use conclave_replica::Replica;
@@ -30,7 +31,8 @@ async fn stopped() -> Cluster {
     node.set_disk_key(key(7)).unwrap();
     node.set_participating(true);
     node.initialize(BTreeMap::from([(1, cluster.peer(1))])).await.unwrap();
-    for number in 0..25 {
+    raise_level(node, FEATURE_LEVEL).await;
+    for number in 1..25 {
         cluster.commit(1, number).await;
     }
     eventually("a snapshot", async || node.counters().snapshots_built.get().checked_sub(1)).await;

@@ -10,10 +10,10 @@ use conclave_proto::Feature;
 use conclave_replica::HistoryCopy::{Complete, Partial, Unknown};
 use conclave_replica::recovery::{Source, read, read_history, rebuild};
 use conclave_replica::{AuditLogError, Replica};
-use conclave_store::{TxnBody, feature_level};
+use conclave_store::FEATURE_LEVEL;
 
 use super::membership::{add_learners, change_voters};
-use crate::common::{Cluster, DOMAIN, Tweak, all_chain_entries, encrypted_entry, eventually, soon};
+use crate::common::{Cluster, DOMAIN, Tweak, all_chain_entries, eventually, raise_level, soon};
 
 /// About five entries fit into a segment.
 const FAST: Tweak = |config| config.segment_bytes = 1_000;
@@ -29,12 +29,6 @@ const SEALED: Tweak = |config| {
 
 fn key(byte: u8) -> Key {
     Key::from_array(Box::new([byte; 32]))
-}
-
-async fn raise_level(node: &Replica) {
-    let writes = vec![feature_level::raise_to(Feature::PartialHistory.level())];
-    let body = TxnBody { writes, ..TxnBody::new(node.own_clock_ms(), encrypted_entry(0)) };
-    node.propose(body, soon()).await.unwrap();
 }
 
 /// Adds several segments, and purges the log of each running node.
@@ -56,7 +50,6 @@ async fn age(cluster: &Cluster, via: u64) {
 /// The complete node 1, and the partial voters `new`.
 async fn with_partial_voters(new: &[u64]) -> Cluster {
     let mut cluster = Cluster::initialized(1, STALLED).await;
-    raise_level(cluster.node(1)).await;
     age(&cluster, 1).await;
     add_learners(&mut cluster, 1, new).await;
     change_voters(&cluster, 1, &[&[1], new].concat(), "grown").await;
@@ -125,11 +118,11 @@ async fn a_new_node_votes_at_once_and_counts_as_a_copy_only_after_its_fetch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn below_the_feature_level_a_new_node_fetches_everything_first() {
-    let mut cluster = Cluster::initialized(1, STALLED).await;
+    let mut cluster = Cluster::at_level(Feature::PartialHistory.level() - 1, 1, STALLED).await;
     age(&cluster, 1).await;
     add_learners(&mut cluster, 1, &[2]).await;
     cluster.converge().await;
-    assert_eq!(all_chain_entries(cluster.node(2)).len(), 30);
+    assert_eq!(all_chain_entries(cluster.node(2)).len(), 31);
 }
 
 /// Only node 1 has the entries between the log of node 2 and the newest segments.
@@ -238,6 +231,7 @@ async fn after_a_start_only_a_survey_reads_the_whole_history() {
     cluster.start(1).await;
     open(cluster.node(1));
     cluster.node(1).initialize(BTreeMap::from([(1, cluster.peer(1))])).await.unwrap();
+    raise_level(cluster.node(1), FEATURE_LEVEL).await;
     age(&cluster, 1).await;
     cluster.stop(1).await;
     cluster.start(1).await;
@@ -247,7 +241,7 @@ async fn after_a_start_only_a_survey_reads_the_whole_history() {
     cluster.commit(1, 100).await;
 
     let (segments, unverified) = (node.audit_segments(), node.history().unverified_entries);
-    assert_eq!(unverified, segments.iter().rfind(|it| it.1.start < 30).unwrap().1.start + 1);
+    assert_eq!(unverified, segments.iter().rfind(|it| it.1.start < 31).unwrap().1.start + 1);
     let (_, second) = segments[1].clone();
     assert_eq!(node.chain_entries(second.start, second.start + 1).unwrap().len(), 1);
     assert_eq!(node.history().unverified_entries, unverified - (second.end - second.start));

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::common::{self, Cluster, all_chain_entries, number_of, soon, try_commit};
 use conclave_proto::audit::ChainEntry;
 use conclave_replica::{Replica, ReplicaConfig, TxnOutcome};
-use conclave_store::Revision;
+use conclave_store::{FEATURE_LEVEL, Revision};
 use parking_lot::Mutex;
 
 type Acknowledged = Arc<Mutex<BTreeMap<u64, Revision>>>;
@@ -96,7 +96,7 @@ async fn all_nodes_restart() {
         config.snapshot_every = 30;
     })
     .await;
-    for number in 0..100 {
+    for number in 1..100 {
         cluster.commit(number % 3 + 1, number).await;
     }
     let before = cluster.converge().await;
@@ -133,6 +133,7 @@ async fn alone(dir: &std::path::Path) -> Replica {
     let peer = conclave_replica::PeerNode { name: "node-1".into(), peer: "127.0.0.1:1".into() };
     // Refused once the group exists.
     let _ = node.initialize(BTreeMap::from([(1, peer)])).await;
+    common::raise_level(&node, FEATURE_LEVEL).await;
     node
 }
 

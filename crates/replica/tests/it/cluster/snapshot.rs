@@ -69,7 +69,7 @@ async fn a_laggard_catches_up_by_snapshot_and_chain_entries() {
     .await;
     cluster.links.isolate(laggard, false);
     let (size, _) = cluster.converge().await;
-    assert_eq!(size, 2_001);
+    assert_eq!(size, 2_002);
     // The counter grows only after the content is visible.
     eventually("a snapshot to count", async || {
         cluster.node(laggard).counters().snapshots_installed.get().checked_sub(1)
@@ -126,7 +126,7 @@ async fn a_failed_snapshot_install_keeps_the_log_before_the_snapshot() {
         "the log ends at {last}, the snapshot at {snapshot_index_min}"
     );
     cluster.links.isolate(old, false);
-    assert_eq!(cluster.converge().await.0, 61);
+    assert_eq!(cluster.converge().await.0, 62);
 }
 
 /// As after a pause: the node has applied entries, but the leader has not heard of that.
@@ -148,7 +148,7 @@ async fn a_node_that_is_ahead_of_the_leaders_snapshot_keeps_following() {
     cluster.links.isolate(follower, false);
 
     cluster.commit(leader, 3).await;
-    assert_eq!(cluster.converge().await.0, 4);
+    assert_eq!(cluster.converge().await.0, 5);
     assert_eq!(cluster.node(follower).counters().snapshots_installed.get(), 0);
     // The received file could outlast the retirement of a domain key.
     let left = std::fs::read_dir(cluster.data_dir(follower).join("snapshot")).unwrap();
@@ -177,7 +177,7 @@ async fn a_laggard_catches_up_by_log() {
     cluster.links.isolate(laggard, false);
     cluster.converge().await;
     assert_eq!(cluster.node(laggard).counters().snapshots_installed.get(), 0);
-    assert_eq!(all_chain_entries(cluster.node(laggard)).len(), 300);
+    assert_eq!(all_chain_entries(cluster.node(laggard)).len(), 301);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{self, Cluster, Tweak, eventually};
+use crate::common::{self, Cluster, Tweak, eventually, raise_level};
 use conclave_replica::Readiness;
 
 const PLAIN: Tweak = |_| {};
@@ -239,7 +239,7 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         }
         let members = (1..=3).map(|id| (id, cluster.peer(id))).collect();
         cluster.node(1).initialize(members).await.unwrap();
-        cluster.leader().await;
+        raise_level(cluster.node(cluster.leader().await), conclave_store::FEATURE_LEVEL).await;
         wait_until_ready(&cluster).await;
         cluster.stop(3).await;
         commit_from(&cluster, 1, 1_000..1_080).await;

@@ -15,7 +15,9 @@ use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_replica::{
     AuditLogError, PeerNode, ProposeError, Replica, ReplicaConfig, SNAPSHOT_EVERY, TxnOutcome,
 };
-use conclave_store::{Kind, RecordId, RecordUse, Revision, TxnBody, Write};
+use conclave_store::{
+    FEATURE_LEVEL, Kind, RecordId, RecordUse, Revision, TxnBody, Write, feature_level,
+};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -49,15 +51,22 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Nodes 1 to `count`, all of them voters, with a leader.
+    /// Nodes 1 to `count`, all of them voters, with a leader. As in every new domain, the first txn
+    /// raises the feature level to the newest. Its audit entry has the number 0.
     pub async fn initialized(count: u64, tweak: Tweak) -> Cluster {
+        Cluster::at_level(FEATURE_LEVEL, count, tweak).await
+    }
+
+    /// Like [`Self::initialized`], for the tests of gates.
+    pub async fn at_level(level: u32, count: u64, tweak: Tweak) -> Cluster {
         let mut cluster = Cluster::empty(tweak);
         for id in 1..=count {
             cluster.start(id).await;
         }
         let members = (1..=count).map(|id| (id, cluster.peer(id))).collect();
         cluster.node(1).initialize(members).await.unwrap();
-        cluster.leader().await;
+        raise_level(cluster.node(cluster.leader().await), level).await;
+        cluster.converge().await;
         cluster
     }
 
@@ -273,6 +282,14 @@ pub async fn commit(node: &Replica, number: u64) -> Revision {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+/// Commits the first txn of a domain, whose audit entry has the number 0.
+pub async fn raise_level(node: &Replica, level: u32) {
+    let writes = Vec::from_iter(feature_level::initial_write([level]));
+    let body = TxnBody { writes, ..TxnBody::new(node.own_clock_ms(), encrypted_entry(0)) };
+    let outcome = node.propose(body, soon()).await;
+    assert!(matches!(outcome, Ok(TxnOutcome::Committed(_))), "{outcome:?}");
 }
 
 /// Proposes once. Uses the node's own clock before the first cluster timestamp.

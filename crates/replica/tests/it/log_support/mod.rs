@@ -10,6 +10,7 @@ use conclave_replica::log::{LogOwner, LogStore, OpenError};
 use conclave_replica::types::{
     Command, Entry, Flushed, Leader, LogId, Membership, Payload, PeerNode, Types, Vote,
 };
+use conclave_store::FEATURE_LEVEL;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::TypeConfigExt;
@@ -34,11 +35,18 @@ pub(crate) fn id(index: u64) -> LogId {
     LogId::new(Leader { term: 1, node_id: 1 }, index)
 }
 
-/// An entry with a unique command of 40 to 440 bytes, derived from the index.
+/// An entry with a unique command of 40 to 440 bytes, derived from the index. Its feature level
+/// chooses the hash of the batch: the first entries have level 1, and the others the newest.
 pub(crate) fn entry(index: u64) -> Entry {
     let seed = index.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let bytes = 40 + (seed >> 32) % 400;
-    let command: Bytes = (0..bytes).map(|i| (seed.rotate_left(i as u32 % 64) ^ i) as u8).collect();
+    let mut command: Vec<u8> =
+        (0..bytes).map(|i| (seed.rotate_left(i as u32 % 64) ^ i) as u8).collect();
+    // The field with the level, and an unknown field with the rest.
+    let level = if index < 4 { 1 } else { FEATURE_LEVEL as u8 };
+    let rest = bytes - 5;
+    command[..5].copy_from_slice(&[0x08, level, 0x7a, rest as u8 | 0x80, (rest >> 7) as u8]);
+    let command = Bytes::from(command);
     Entry {
         log_id: id(index),
         payload: Payload { command: Some(Command::from_bytes(command)), membership: None },

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use conclave_proto::audit::ChainEntry;
 use conclave_replica::{ProposeError, Replica, TxnOutcome};
+use conclave_store::{TxnBody, feature_level};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::trace::{RareState, Trace};
 use crate::common::disk::{Disk, marker};
-use crate::common::{body, number_of, use_body};
+use crate::common::{body, encrypted_entry, number_of, use_body};
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Coprime to each number of nodes, so that all nodes get reads.
@@ -108,7 +109,24 @@ impl Load {
         let number = self.begin();
         let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
         let make = if number.is_multiple_of(self.txns_per_write) { body } else { use_body };
-        let mut txn = make(number, now_ms);
+        self.propose(node, number, make(number, now_ms), deadline).await
+    }
+
+    /// Like [`Self::write`], for the first txn of a domain at `level`.
+    pub async fn raise_level(&self, node: &Replica, level: u32, deadline: Instant) -> bool {
+        let number = self.begin();
+        let writes = Vec::from_iter(feature_level::initial_write([level]));
+        let txn = TxnBody { writes, ..TxnBody::new(node.own_clock_ms(), encrypted_entry(number)) };
+        self.propose(node, number, txn, deadline).await
+    }
+
+    async fn propose(
+        &self,
+        node: &Replica,
+        number: u64,
+        mut txn: TxnBody,
+        deadline: Instant,
+    ) -> bool {
         txn.audit.ciphertext = marker(number);
         let outcome = match node.propose(txn, deadline).await {
             Ok(TxnOutcome::Committed(revision)) => {

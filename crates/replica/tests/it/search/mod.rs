@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use conclave_seeds::Seeds;
+use conclave_seeds::{Levels, Seeds};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -45,9 +45,10 @@ fn replicas_recover_from_random_faults_and_apply_each_txn_once() {
 
     let seeds = Seeds::from_env(FIXED_SEEDS);
     let rounds = if seeds.is_fixed() { FIXED_ROUNDS } else { ROUNDS };
+    let levels = Levels::all();
     let mut search = Search::default();
     for seed in seeds.iter() {
-        search.start(seed, rounds);
+        search.start(seed, Plan::new(seed, rounds, levels.draw(seed)));
         while search.failed.is_empty() && !search.has_room() {
             search.collect(seeds.is_single());
         }
@@ -79,13 +80,13 @@ struct Search {
 
 impl Search {
     /// Gives the seed a runtime of its own, so that the tasks of a failed seed end with it.
-    fn start(&mut self, seed: u64, rounds: usize) {
+    fn start(&mut self, seed: u64, plan: Plan) {
         let trace = Arc::new(Trace::new());
         let own_trace = trace.clone();
         let thread = std::thread::Builder::new().name(format!("seed {seed}")).spawn(move || {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(1).thread_name(format!("seed {seed}")).enable_all();
-            builder.build().unwrap().block_on(Run::execute(Plan::new(seed, rounds), own_trace));
+            builder.build().unwrap().block_on(Run::execute(plan, own_trace));
         });
         self.running.push((seed, trace, thread.unwrap()));
     }

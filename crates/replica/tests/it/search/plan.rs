@@ -12,6 +12,7 @@ const DISTANCE: Duration = Duration::from_millis(15);
 
 pub struct Plan {
     pub nodes: u64,
+    pub feature_level: u32,
     pub snapshot_every: u64,
     /// As in a failback, the first node begins alone and busy, and the others join over this round
     /// trip.
@@ -64,7 +65,7 @@ pub enum Step<Node> {
 
 impl Plan {
     /// A plan with fewer rounds is a prefix of one with more.
-    pub fn new(seed: u64, rounds: usize) -> Self {
+    pub fn new(seed: u64, rounds: usize, feature_level: u32) -> Self {
         let mut dice = Dice(SeededEntropy::from_number(seed));
         let mut disk_dice = Dice(SeededEntropy::from_number(!seed));
         let nodes = [3, 3, 5][dice.below(3) as usize];
@@ -73,6 +74,7 @@ impl Plan {
         let round_trip = Duration::from_millis(800 + dice.below(100));
         Self {
             nodes,
+            feature_level,
             snapshot_every,
             join_round_trip: seed.is_multiple_of(4).then_some(round_trip),
             distance: if seed % 2 == 1 { DISTANCE } else { Duration::ZERO },

@@ -57,8 +57,10 @@ pub struct Run {
 impl Run {
     /// Panics at the first violation.
     pub async fn execute(plan: Plan, trace: Arc<Trace>) {
-        trace
-            .log(format!("{} nodes, a snapshot every {} entries", plan.nodes, plan.snapshot_every));
+        trace.log(format!(
+            "{} nodes at feature level {}, a snapshot every {} entries",
+            plan.nodes, plan.feature_level, plan.snapshot_every
+        ));
         let tweak = if plan.join_round_trip.is_some() { DISTANT } else { NEAR };
         let mut cluster = Cluster::empty_in(&fast_directory(), tweak);
         cluster.snapshot_every = plan.snapshot_every;
@@ -98,6 +100,11 @@ impl Run {
             (1..=plan.nodes).map(|id| (id, self.cluster.peer(id))).collect();
         let distant = plan.join_round_trip.map(|round_trip| (round_trip, members.split_off(&2)));
         self.cluster.node(1).initialize(members).await.unwrap();
+        let deadline = recovery_deadline();
+        while !self.load.raise_level(self.cluster.node(1), plan.feature_level, deadline).await {
+            assert!(Instant::now() < deadline, "node 1 commits nothing:\n{}", self.describe());
+            sleep(POLL).await;
+        }
         if let Some((round_trip, joiners)) = distant {
             self.join_busy_leader(joiners, round_trip).await;
         }

@@ -133,10 +133,12 @@ pub fn check_command(command: &proto::Command) -> Result<(), Fatal> {
     CheckedCommand::parse(command.clone()).map(drop)
 }
 
-/// A store with a session and, from log index 2, key 1 = "one".
+/// A store with a session and, from log index 2, the newest feature level and key 1 = "one".
 pub fn store() -> MemoryStore {
     let mut store = MemoryStore::new(DOMAIN);
-    store.apply(&batch(&[txn(100).puts(key(1), "one")])).unwrap();
+    let mut first = txn(100).puts(key(1), "one");
+    first.body.writes.push(conclave_store::feature_level::raise_to(conclave_store::FEATURE_LEVEL));
+    store.apply(&batch(&[first])).unwrap();
     store
 }
 
