@@ -34,7 +34,7 @@ impl Case {
     pub(crate) fn new(key_policy: &[Value], identity: &[Value]) -> Self {
         let case = Self {
             mode: Mode::Strict,
-            meaning: DenyMeaning::Literal,
+            meaning: DenyMeaning::WithAws,
             account: ACCOUNT,
             resource_account: ACCOUNT,
             action: "kms:Decrypt",

@@ -6,7 +6,7 @@ mod process;
 
 use std::collections::BTreeMap;
 
-use conclave_policy::{Layer, Mode, Outcome};
+use conclave_policy::{ConditionKey, DenyMeaning, Layer, Mode, Outcome};
 use conclave_prerequisites::{has_programs, report_skip};
 use serde_json::{Value, json};
 
@@ -31,9 +31,13 @@ fn the_simulator_agrees_except_for_known_deviations() {
     let mut outcomes = BTreeMap::<String, usize>::new();
     let mut differences = Vec::new();
     let mut shared = 0;
+    let mut further_denials = 0;
     for start in (0..count).step_by(BATCH_CASES) {
         let seeds = start..count.min(start + BATCH_CASES);
         let mut cases: Vec<_> = seeds.map(case_for).collect();
+        let readings = Vec::from_iter(cases.iter().flat_map(denying_reading));
+        further_denials += readings.len();
+        cases.extend(readings);
         // Where a wildcard may be the reason for an Allow, the simulator also judges the names alone.
         let allowed = cases.iter().filter(|case| outcome_within_account(case) == Outcome::Allow);
         let narrowed = allowed.filter_map(|case| Some(only_names(case)).filter(|it| it != case));
@@ -66,6 +70,7 @@ fn the_simulator_agrees_except_for_known_deviations() {
     assert!(unexplained.is_empty(), "{}", unexplained.join("\n"));
 
     assert!(shared > count / 50, "only {shared} cases are allowed across accounts");
+    assert!(further_denials > 0, "no Deny applies only under a further reading");
     for mode in ["strict", "aws"] {
         let share =
             |outcome: Outcome| outcomes[&format!("{mode} {outcome:?}")] as f64 / count as f64;
@@ -126,9 +131,38 @@ fn only_names(case: &Case) -> Case {
     case
 }
 
-/// A generated case. Half of the foreign callers name the key's account in place of `*`.
+/// If a Deny decides the case only with AWS's meaning, the request to which it applies literally:
+/// that of the role's session, or one without the key for the second factor.
+fn denying_reading(case: &Case) -> Option<Case> {
+    let outcome = outcome_within_account(&Case { meaning: DenyMeaning::WithAws, ..case.clone() });
+    if outcome == outcome_within_account(case) {
+        return None;
+    }
+    assert!(matches!(outcome, Outcome::ExplicitDeny(_)), "{case:?}");
+    let role = format!("arn:aws:iam::{}:role/app", case.account);
+    let mut session = case.clone().with("aws:PrincipalArn", &[&role]);
+    // A session has no user name for `Null`, but keeps it for all other purposes.
+    let nulls = session.statements_mut().filter_map(|it| it.pointer_mut("/Condition/Null"));
+    for keys in nulls.filter_map(Value::as_object_mut) {
+        let name = keys.keys().find(|key| key.eq_ignore_ascii_case("aws:username")).cloned();
+        if let Some(values) = name.and_then(|name| keys.remove(&name)) {
+            keys.insert("aws:PrincipalTag/absent".to_owned(), values);
+        }
+    }
+    let mut readings = vec![case.clone(), session];
+    if case.context.get(&ConditionKey::MultiFactorAuthPresent) == ["false"] {
+        let without = readings.clone().into_iter();
+        readings.extend(without.map(|it| it.with("aws:MultiFactorAuthPresent", &[])));
+    }
+    let denying = readings.into_iter().find(|it| outcome_within_account(it) == outcome);
+    assert!(denying.is_some(), "no request in AWS meets this Deny: {case:?}");
+    denying
+}
+
+/// A generated case with the literal meaning, because the simulator has a single reading of a request.
+/// Half of the foreign callers name the key's account in place of `*`.
 fn case_for(seed: usize) -> Case {
-    let mut case = generate(seed as u64);
+    let mut case = Case { meaning: DenyMeaning::Literal, ..generate(seed as u64) };
     if case.account != case.resource_account && seed.is_multiple_of(2) {
         let named = format!("arn:aws:kms:*:{}:key/*", case.resource_account);
         for statement in case.identity.iter_mut().flatten().filter(|it| it["Resource"] == "*") {
