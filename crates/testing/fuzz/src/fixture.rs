@@ -1,5 +1,5 @@
-//! The fixture of all targets: a deterministically initialized domain with a keyring and a few
-//! records.
+//! The fixture of all targets: a deterministically initialized domain at the newest feature level,
+//! with a keyring and a few records.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use conclave_seal::{
     DomainId, DomainInit, DomainInitInput, OperatorSplit, RaftId, RecoveryKind, SealKind,
     init_domain,
 };
-use conclave_store::{Kind, MemoryStore, Write};
+use conclave_store::{FEATURE_LEVEL, Kind, MemoryStore, Write, feature_level};
 
 /// The domain id that results from [`entropy`].
 pub(crate) const DOMAIN: DomainId =
@@ -43,7 +43,7 @@ pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         cluster: "test".to_owned(),
         members: members.map(|member| (member, SealKind::Operator)).collect(),
         split: OperatorSplit::new(2, 3).expect("2 of 3 is a split"),
-        recovery: RecoveryKind::X25519,
+        recovery: RecoveryKind::at_level(FEATURE_LEVEL),
         now_ms: NOW_MS,
         creator: "olga".to_owned(),
     };
@@ -51,6 +51,7 @@ pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     assert_eq!(init.keyring.domain(), DOMAIN);
     let mut store = MemoryStore::new(DOMAIN.0);
     store.write(init.writes.clone());
+    store.write(vec![feature_level::raise_to(FEATURE_LEVEL)]);
     for (name, role) in [("ada", "key-administrator"), ("uma", "key-user")] {
         let id = init.keyring.name_id(Kind::Principal, ACCOUNT, name);
         let roles = Roles::parse(&[role.to_owned()]).expect("a role");

@@ -189,7 +189,7 @@ fn assert_can_apply(state: &mut State) {
 
 fn checkpoint() -> Command {
     Command {
-        feature_level: 1,
+        feature_level: FEATURE_LEVEL,
         time_ms: NOW_MS,
         op: Some(Op::Checkpoint(Checkpoint { raft_id: 1 })),
     }

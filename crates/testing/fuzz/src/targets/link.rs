@@ -11,10 +11,10 @@ use conclave_proto::link::{
     CheckKeyRequest, CheckKeyResponse, Creation, Greeting, LinkRefusal, SharedKey, SyncKeyRequest,
     SyncKeyResponse,
 };
-use conclave_proto::{Feature, record, v1};
+use conclave_proto::{record, v1};
 use conclave_seal::DomainId;
 use conclave_seal::membership::Placement;
-use conclave_store::{Kind, MemoryStore, Outcome, RecordId, Write, feature_level};
+use conclave_store::{Kind, MemoryStore, Outcome, RecordId, Write};
 use prost::Message;
 
 use crate::Target;
@@ -229,7 +229,6 @@ fn linked_store() -> MemoryStore {
     let placement = record::Placement { regions: vec!["eu".to_owned()], ..Default::default() };
     let mut store = FIXTURE.store.clone();
     store.write(vec![
-        feature_level::raise_to(Feature::Links.level()),
         Placement::parse(&placement).expect("a region").to_write(),
         Write::put(id, blob).under(RecordId::singleton(Kind::Domain)),
     ]);

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use conclave_proto::{raft, store};
 use conclave_replica::codec;
 use conclave_store::{
-    BatchBuilder, CheckedCommand, ChildSet, Kind, MemoryStore, Outcome, RecordId, RecordUse,
-    TxnBody, TxnId, Write, member_change,
+    BatchBuilder, CheckedCommand, ChildSet, FEATURE_LEVEL, Kind, MemoryStore, Outcome, RecordId,
+    RecordUse, TxnBody, TxnId, Write, member_change,
 };
 use prost::Message;
 
@@ -32,6 +32,7 @@ pub(super) const LOG_RECORD: Target =
 fn store_command(input: &[u8]) -> bool {
     let Some(command) = decode_message::<store::Command>(input) else { return false };
     let mut store = MemoryStore::new(DOMAIN.0);
+    store.write(vec![conclave_store::feature_level::raise_to(FEATURE_LEVEL)]);
     let allowed = CheckedCommand::parse(command.clone()).map(drop);
     for _ in 0..2 {
         let applied = store.apply(&command);
@@ -72,7 +73,7 @@ pub(super) fn batch() -> store::Command {
 }
 
 fn command(op: store::command::Op) -> store::Command {
-    store::Command { feature_level: 1, time_ms: NOW_MS, op: Some(op) }
+    store::Command { feature_level: FEATURE_LEVEL, time_ms: NOW_MS, op: Some(op) }
 }
 
 fn store_commands() -> Vec<Vec<u8>> {

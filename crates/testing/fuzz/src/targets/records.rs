@@ -2,8 +2,7 @@
 
 use conclave_audit::decode_entry;
 use conclave_crypto::Key;
-use conclave_crypto::x_wing::XWingPrivateKey;
-use conclave_crypto::{Secret, aead};
+use conclave_crypto::{HpkePrivateKey, Secret, aead};
 use conclave_kms::{Cache, Request, RequestContext, decide_blocking, replay};
 use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::{record, v1};
@@ -243,9 +242,9 @@ pub(super) fn stored(own: &HolderSecrets, plan: Plan) -> Option<StoredShare> {
     Some(StoredShare::new((wrapped, own), plan, ME, &disk_key, entropy))
 }
 
-fn hybrid_operator_key() -> OperatorKeyRecord {
-    let public = XWingPrivateKey::from_seed(Key::generate(&mut entropy())).public();
-    let recovery = RecoveryPublicKey::Hybrid(public);
+/// The record of a domain from before the hybrid recovery key.
+fn x25519_operator_key() -> OperatorKeyRecord {
+    let recovery = RecoveryPublicKey::X25519(HpkePrivateKey::generate(&mut entropy()).public());
     OperatorKeyRecord { recovery, ..FIXTURE.init.operator.clone() }
 }
 
@@ -257,7 +256,7 @@ fn public_records() -> Vec<Vec<u8>> {
     vec![
         with_selector(0, &blob(Kind::ShareEpoch)),
         with_selector(1, &blob(Kind::OperatorKey)),
-        with_selector(1, &hybrid_operator_key().encode()),
+        with_selector(1, &x25519_operator_key().encode()),
         with_selector(2, &stored_share().map(|stored| stored.encode()).unwrap_or_default()),
         with_selector(3, &delivered()),
         with_selector(4, &conclave_audit::encode_entry(&audit_entry())),

@@ -210,7 +210,7 @@ fn peer_requests() -> Vec<Vec<u8>> {
     };
     let Some(store::command::Op::Batch(batch)) = super::raft::batch().op else { return Vec::new() };
     let propose = peer::ProposeRequest {
-        feature_level: 1,
+        feature_level: conclave_store::FEATURE_LEVEL,
         op: Some(peer::propose_request::Op::Batch(batch)),
         has_joined_calls: true,
     };
