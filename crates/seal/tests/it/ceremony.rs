@@ -402,7 +402,7 @@ fn the_init_txn_writes_each_record_once_and_nothing_secret_in_clear() {
     let fixture = TestDomain::new(3, 2, 3);
     let writes = &fixture.init.writes;
     assert_eq!(fixture.init.guards().len(), writes.len());
-    assert_eq!(writes.len(), 12);
+    assert_eq!(writes.len(), 13);
     let everything: Vec<u8> = writes.iter().flat_map(|it| it.blob().unwrap().to_vec()).collect();
     let contains = |needle: &[u8]| everything.windows(needle.len()).any(|window| window == needle);
     assert!(contains(b"node-2") && !contains(b"alice"));

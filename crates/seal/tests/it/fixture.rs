@@ -11,7 +11,7 @@ use conclave_seal::{
     OperatorKeyRecord, OperatorSplit, Plan, RaftId, RecoveryKind, SealEffect, SealKind,
     ShareEpochs, StoredShare, WrappedShare, delivery, init_domain,
 };
-use conclave_store::{Kind, MemoryStore, RecordId, View};
+use conclave_store::{FEATURE_LEVEL, Kind, MemoryStore, RecordId, View, feature_level};
 use prost::Message;
 
 /// The id of the domain initialized from [`SEED`].
@@ -102,7 +102,7 @@ pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> DomainInitInput {
         cluster: "example.org".to_owned(),
         members: (1..=initial_members).map(|id| (member(id), SealKind::Operator)).collect(),
         split: OperatorSplit::new(k, m).unwrap(),
-        recovery: RecoveryKind::X25519,
+        recovery: RecoveryKind::at_level(FEATURE_LEVEL),
         now_ms: 1_000,
         creator: "alice".to_owned(),
     }
@@ -116,9 +116,15 @@ pub(crate) struct TestDomain {
 
 impl TestDomain {
     pub(crate) fn new(initial_members: u64, k: u32, m: u32) -> Self {
-        let init =
-            init_domain(&input(initial_members, k, m), &mut SeededEntropy::from_number(SEED))
-                .unwrap();
+        Self::at_level(FEATURE_LEVEL, initial_members, k, m)
+    }
+
+    /// For the tests of gates and of old data.
+    pub(crate) fn at_level(level: u32, initial_members: u64, k: u32, m: u32) -> Self {
+        let recovery = RecoveryKind::at_level(level);
+        let input = DomainInitInput { recovery, ..input(initial_members, k, m) };
+        let mut init = init_domain(&input, &mut SeededEntropy::from_number(SEED)).unwrap();
+        init.writes.extend(feature_level::initial_write([level]));
         assert_eq!(init.keyring.domain(), DOMAIN);
         let mut store = MemoryStore::new(DOMAIN.0);
         store.write(init.writes.clone());

@@ -173,7 +173,7 @@ fn a_share_under_a_kms_key() {
 
 #[test]
 fn golden_salt_of_a_packed_entry() {
-    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    let keyring = TestDomain::at_level(1, 1, 1, 1).init.keyring;
     let entry = Entry { action: "Encrypt".into(), outcome: 1, ..Entry::default() };
     let mut encrypted = keyring.encrypt_packed_entry(&entry, &mut SeededEntropy::from_number(2));
     assert!(keyring.decrypt_opening(&encrypted).unwrap().ct_eq(&[0x01, 0x80, 0x22, 0x80, 0x01]));
@@ -188,7 +188,7 @@ fn golden_salt_of_a_packed_entry() {
 
 #[test]
 fn an_encrypted_record_and_the_derived_ids() {
-    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    let keyring = TestDomain::at_level(1, 1, 1, 1).init.keyring;
     let id = RecordId::new(Kind::Key, [9; 16]);
     let blob = keyring.encrypt_record(&id, b"content", &mut SeededEntropy::from_number(2));
     assert_eq!(hex::encode(&blob), ENCRYPTED_RECORD);

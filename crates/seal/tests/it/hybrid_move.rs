@@ -57,7 +57,7 @@ fn exposed_roots(record: &OperatorKeyRecord) -> Vec<u64> {
 
 #[test]
 fn the_move_ends_only_with_a_domain_key_that_no_older_root_key_wraps() {
-    let TestDomain { mut store, init } = TestDomain::new(3, 2, 3);
+    let TestDomain { mut store, init } = TestDomain::at_level(1, 3, 2, 3);
     assert_eq!(state(&store), RecoveryKeyState::X25519);
 
     // Member 3 is down, so the old root key stays valid, and the domain key must wait.
@@ -83,7 +83,7 @@ fn the_move_ends_only_with_a_domain_key_that_no_older_root_key_wraps() {
 
 #[test]
 fn no_dealing_leads_back_to_x25519() {
-    let TestDomain { mut store, init } = TestDomain::new(3, 2, 3);
+    let TestDomain { mut store, init } = TestDomain::at_level(1, 3, 2, 3);
     let weak = init.operator.recovery.clone();
     let operators = new_operators(&store, RecoveryKind::Hybrid);
     let second = deal(&mut store, init.keyring.root(), Some(&operators), 3);
