@@ -26,6 +26,9 @@ pub(crate) type MacTag = [u8; TAG_BYTES];
 pub(crate) struct DiskMac {
     state: Mutex<KeyState>,
     changed: Condvar,
+    /// Whether the snapshot or the rollback detector's file may lack a MAC under the current key.
+    /// Locked while the key changes, and while these files get their MACs.
+    pub(crate) has_stale_files: Mutex<bool>,
 }
 
 #[derive(Debug)]
@@ -59,7 +62,11 @@ impl DiskMac {
     }
 
     fn new(state: KeyState) -> Self {
-        Self { state: Mutex::new(state), changed: Condvar::new() }
+        Self {
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            has_stale_files: Mutex::new(false),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, KeyState> {

@@ -45,7 +45,7 @@ use crate::audit_log::{AuditLogError, BoundaryFile, CHAIN_ENTRIES_PER_READ_MAX};
 use crate::clock::ClockStatus;
 use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
-use crate::disk::FileError;
+use crate::disk::{FileError, is_out_of_space};
 use crate::history::{load_outlines, save_boundaries, stop_if_damaged};
 use crate::leader::{LeaderCallError, Unavailable};
 use crate::proposer::{Arrival, ProposeError, Proposer, QuotaGuard, TxnOutcome};
@@ -136,30 +136,72 @@ impl Replica {
     }
 
     /// Sets the MAC key for all later writes. A replica that starts sealed writes nothing before
-    /// the first call. The log gets a new MAC with the next entry, or from [`Replica::write_mac`].
+    /// the first call. The caller must keep the previous key until [`Replica::settle_disk_key`]
+    /// has returned the new one.
     ///
     /// # Errors
-    /// If a disk write fails.
+    /// If a disk write fails. Each file then has one of the two keys.
     pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
-        let is_first = self.core.mac.is_pending();
-        let has_mac = is_first && self.core.rollback.is_authentic(&key);
-        if is_first {
+        let Core { mac, rollback, snapshots, .. } = &*self.core;
+        let mut has_stale_files = mac.has_stale_files.lock();
+        if mac.is_pending() {
             let boundaries = BoundaryFile::in_dir(&self.core.config.data_dir).load(Some(&key));
             self.core.applied.audit_log().adopt_boundaries(boundaries);
+            *has_stale_files = !rollback.is_authentic(&key);
+            mac.set(key);
+            // An earlier process may have renamed the snapshot without a sync.
+            let written = snapshots.update_mac().inspect_err(|_| *has_stale_files = true);
+            return match written.and_then(|()| self.update_stale_files(&mut has_stale_files)) {
+                // A node must open on a full disk.
+                Err(error) if is_out_of_space(&error.source) => {
+                    tracing::warn!(%error, "a file keeps its previous MAC until the disk has space");
+                    Ok(())
+                }
+                written => written,
+            };
         }
-        self.core.mac.set(key);
-        self.core.snapshots.update_mac()?;
-        if !is_first {
+        if !mac.key().is_some_and(|current| current.ct_eq(&key)) {
+            // Write the files under the present key first. So they never have three keys, and a
+            // disk that refuses these writes stays under a single key.
+            self.update_file_macs()?;
+            *has_stale_files = true;
+            mac.set(key);
             // Under the old key, these files would cost the next start a scrub of the whole log.
             self.core.outlines_outdated.notify_one();
         }
-        // A node must open on a full disk, so a file that has its MAC is not rewritten.
-        if has_mac { Ok(()) } else { self.core.rollback.save_unconditionally() }
+        self.update_stale_files(&mut has_stale_files)
     }
 
-    /// Waits until the log has a durable MAC under the current disk key. The caller must wait
-    /// before it stores the key as the only disk key: after a crash, a log without a matching MAC
-    /// counts as forged.
+    /// Gives the log, the snapshot and the rollback detector's file durable MACs under the current
+    /// disk key, and returns that key. Only such a key may be stored without its predecessor: after
+    /// a restart, a file without a matching MAC counts as forged.
+    ///
+    /// # Errors
+    /// If a disk write fails, or the replica has no key or has stopped.
+    pub async fn settle_disk_key(&self) -> io::Result<Arc<Key>> {
+        let key = {
+            let mut has_stale_files = self.core.mac.has_stale_files.lock();
+            self.update_stale_files(&mut has_stale_files).map_err(io::Error::other)?;
+            self.disk_key().ok_or_else(|| io::Error::other("this node is sealed"))?
+        };
+        self.write_mac().await?;
+        Ok(key)
+    }
+
+    fn update_stale_files(&self, has_stale_files: &mut bool) -> Result<(), FileError> {
+        if *has_stale_files {
+            self.update_file_macs()?;
+            *has_stale_files = false;
+        }
+        Ok(())
+    }
+
+    fn update_file_macs(&self) -> Result<(), FileError> {
+        self.core.snapshots.update_mac()?;
+        self.core.rollback.save_unconditionally()
+    }
+
+    /// Waits until the log has a durable MAC under the current disk key, as after any new entry.
     ///
     /// # Errors
     /// If a disk write fails, or the replica has stopped.

@@ -297,6 +297,14 @@ impl SnapshotStore {
     /// Renames the current snapshot, so that the name has a MAC under the current key.
     pub(crate) fn update_mac(&self) -> Result<(), FileError> {
         let mut current = self.current();
+        // A snapshot whose sync has failed is not current, but the next start would load it.
+        for entry in fs::read_dir(&self.dir).on(&self.dir)? {
+            let path = entry.on(&self.dir)?.path();
+            if index_of(&path) > current.as_ref().map(CheckedSnapshot::index) {
+                let reason = "this snapshot was not synced; waiting for the next snapshot";
+                return Err(io::Error::other(reason)).on(&path);
+            }
+        }
         let Some(current) = current.as_mut() else { return Ok(()) };
         let path = self.dir.join(current.file_name(self.mac.key().as_deref()));
         fs::rename(&current.path, &path).on(&path)?;

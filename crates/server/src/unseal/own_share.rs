@@ -77,10 +77,12 @@ pub(crate) async fn store_own_share(
     let seal = node.approved_seal(hosted);
     let wrapped = wrap_share(hosted, &seal, number, &own.share, &plan.operator).await?;
     let _lock = hosted.changing_disk_key.lock().await;
-    let disk_key = hosted.replica.disk_key().ok_or_else(|| precondition("this node is sealed"))?;
-    // The log needs a MAC before the share file stores the disk key. After a restart, a log without
-    // a MAC counts as forged.
-    hosted.replica.write_mac().await.map_err(|error| unavailable(error.to_string()))?;
+    if hosted.replica.disk_key().is_none() {
+        return Err(precondition("this node is sealed"));
+    }
+    // The new share file keeps only one of the present disk keys, so finish an interrupted switch.
+    let disk_key = hosted.replica.settle_disk_key().await;
+    let disk_key = disk_key.map_err(|error| unavailable(error.to_string()))?;
     let (me, entropy) = (hosted.raft_id(), &mut SystemEntropy);
     let mut stored = StoredShare::new((wrapped, &own), plan, me, &disk_key, entropy);
     // The dealer may have been removed while the HSM encrypted the share.
@@ -135,7 +137,7 @@ pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), Re
     let refused = |error: &dyn std::fmt::Display| unavailable(error.to_string());
     // The share file keeps both keys until the whole disk is under the new key.
     hosted.replica.set_disk_key(key.duplicate()).map_err(|error| refused(&error))?;
-    hosted.replica.write_mac().await.map_err(|error| refused(&error))?;
+    hosted.replica.settle_disk_key().await.map_err(|error| refused(&error))?;
     update_share(hosted, epoch, |seal| {
         Ok(seal.on_disk_key_changed(epoch, &key, &mut SystemEntropy))
     })?;

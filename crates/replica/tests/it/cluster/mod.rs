@@ -3,6 +3,7 @@
 mod archive;
 mod commit;
 mod disk;
+mod disk_key;
 mod distance;
 mod early_commit;
 mod elections;
