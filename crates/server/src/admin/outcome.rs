@@ -12,6 +12,9 @@ use conclave_kms::Caller;
 
 use crate::execute::system_events::{SystemEvent, shares_parameter};
 
+/// The audit parameter that names the member which has passed a command on.
+const FORWARDED_BY: &str = "forwardedBy";
+
 /// How far a procedure has come. A phase never falls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
@@ -36,6 +39,8 @@ pub(super) struct Progress {
     pub(super) resources: Vec<String>,
     /// The numbers of the verified operator shares in the request.
     pub(super) shares: BTreeSet<u8>,
+    /// The member that has authenticated the caller, if it is not this node.
+    pub(super) forwarded_by: Option<String>,
     pub(super) phase: Phase,
 }
 
@@ -68,8 +73,14 @@ impl Progress {
         caller: &Caller,
         mut parameters: Vec<(&'static str, String)>,
     ) -> SystemEvent {
-        parameters.extend(shares_parameter(&self.shares));
+        parameters.extend(self.common_parameters());
         SystemEvent { parameters, ..SystemEvent::by(caller, self.action, self.resources.clone()) }
+    }
+
+    /// The parameters that every entry of the procedure has.
+    pub(super) fn common_parameters(&self) -> Vec<(&'static str, String)> {
+        let forwarded_by = self.forwarded_by.clone().map(|name| (FORWARDED_BY, name));
+        shares_parameter(&self.shares).into_iter().chain(forwarded_by).collect()
     }
 }
 

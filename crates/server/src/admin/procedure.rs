@@ -32,9 +32,7 @@ use crate::admin::outcome::{Phase, Progress};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::would_succeed;
 use crate::execute::request::commit_request;
-use crate::execute::system_events::{
-    SystemEvent, defer_event, record_or_defer_event, shares_parameter,
-};
+use crate::execute::system_events::{SystemEvent, defer_event, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
@@ -141,6 +139,14 @@ impl<'a> AdminProcedure<'a> {
         self.progress().resources = resources.iter().map(|&name| name.to_owned()).collect();
     }
 
+    /// Continues the command that the leaving member `name` has begun, and names that member in all
+    /// further entries.
+    pub(crate) fn take_over_from(&self, name: &str) {
+        self.set_resources(&[name]);
+        self.progress().forwarded_by = Some(name.to_owned());
+        self.reach(Phase::Begun);
+    }
+
     /// Names operator shares in all further entries.
     pub(crate) fn add_shares(&self, numbers: impl IntoIterator<Item = u8>) {
         self.progress().shares.extend(numbers);
@@ -229,8 +235,8 @@ impl<'a> AdminProcedure<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> AdminStep {
-        let shares = shares_parameter(&self.progress().shares);
-        let parameters = parameters.iter().chain(&shares);
+        let common = self.progress().common_parameters();
+        let parameters = parameters.iter().chain(&common);
         AdminStep {
             action: self.action,
             resources: resources.iter().map(|&name| name.to_owned()).collect(),

@@ -99,6 +99,7 @@ pub(crate) async fn add_nodes(
         let joiners = verified_nodes.iter().map(|it| member_record("", 0, it.description.clone()));
         procedure.check_goal(&current, current.voters().iter().cloned().chain(joiners))?;
     }
+    procedure.check_stays(&names)?;
     // The new machines have answered and are approved. Only now are the lost members removed.
     for lost in current.voters().iter().filter(|member| names.contains(&member.name.as_str())) {
         // Another command may have replaced the member while this command waited for a node.

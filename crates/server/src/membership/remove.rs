@@ -7,6 +7,9 @@
 //! 3. *Deal* a new root key: the remaining members get new Shamir shares. The same commit changes
 //!    the voters, and lists the node as a *former* member.
 //!
+//! The node that runs these steps generates the new root key, so it must be a voter that stays. A
+//! leaving node passes the command on (see `leave`).
+//!
 //! An *admitted* node has received the root key but is not a voter yet. Its removal first revokes
 //! the admission, and then deals a new root key. A retry finishes an interrupted removal.
 //!
@@ -16,12 +19,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use conclave_api::error::{RequestError, outcome_unknown, precondition, unavailable};
+use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::parameters::Step;
 use conclave_kms::AdminAction;
 use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
-use conclave_proto::v1::{RemoveNodeRequest, SealedCause};
+use conclave_proto::v1::RemoveNodeRequest;
 use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
 use conclave_store::{Kind, RecordId, View, Write};
 use conclave_transport::call;
@@ -31,15 +34,15 @@ use crate::admin::dealing::{DealingChange, TheftDealing};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::{Guards, read_with_guard};
-use crate::hosted::status_texts::REMOVED;
+use crate::membership::leave::leave;
 use crate::peer::dialer::RequiredProof;
 
 /// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
 pub(crate) async fn remove_node(
     procedure: &AdminProcedure<'_>,
-    RemoveNodeRequest { name, force, compromised, accept_audit_loss }: &RemoveNodeRequest,
+    request: &RemoveNodeRequest,
 ) -> Result<(), RequestError> {
-    let hosted = procedure.hosted;
+    let RemoveNodeRequest { name, compromised, .. } = request;
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
     let began = procedure.begin(&[name]).await?.log_index;
     // A program of release b0f2417 must not take a plain removal for the replacement of all keys.
@@ -48,6 +51,24 @@ pub(crate) async fn remove_node(
             "the removal of a stolen node needs the approvals of operators; run `conclave node remove --compromised`",
         ));
     }
+    if *name == procedure.node.name {
+        procedure.refresh().await?;
+        procedure.check_is_voter()?;
+        // Neither the last member nor a newer node of this name can be removed.
+        if procedure.roster()?.voters().len() > 1 && procedure.hosted.raft_id().0 <= began {
+            return leave(procedure, request, began).await;
+        }
+    }
+    finish_removal(procedure, request, began).await
+}
+
+/// Runs a removal whose first audit entry is at the log index `began`.
+pub(crate) async fn finish_removal(
+    procedure: &AdminProcedure<'_>,
+    RemoveNodeRequest { name, force, accept_audit_loss, .. }: &RemoveNodeRequest,
+    began: u64,
+) -> Result<(), RequestError> {
+    let hosted = procedure.hosted;
     let _admin_lock = procedure.lock_and_refresh().await?;
     // A Raft id is the log index of the node's admission, so an id above `began` belongs to a node
     // that joined after the first attempt of this command.
@@ -79,6 +100,7 @@ impl AdminProcedure<'_> {
         theft: Option<TheftDealing>,
         accepts_audit_loss: bool,
     ) -> Result<EpochNumber, RequestError> {
+        self.check_stays(&[name])?;
         let newest = self.newest_epoch()?;
         let is_last_step = self.action == AdminAction::RemoveNode;
         let (mut next, members_guard) = self.roster_with_guard()?;
@@ -116,22 +138,31 @@ impl AdminProcedure<'_> {
         // threshold.
         let change =
             DealingChange { theft, keeps_threshold: is_replacement, is_last_step, ..change };
-        let is_own_removal = leaving.raft_id == self.hosted.raft_id().0;
-        let epoch = tokio::select! {
-            dealt = self.deal(change) => dealt?,
-            // The leader stops talking to a removed node, and its answer may never come. The client
-            // needs the rest of its time to ask another node.
-            () = self.wait_until_long_wiped(), if is_own_removal => {
-                return Err(outcome_unknown("this node has wiped its keys; retry on another node"));
-            }
-        };
-        if is_own_removal {
-            // Replication to a removed node stops, so the node may never get the log entry of its
-            // own removal.
-            self.hosted.wipe();
-            self.hosted.set_obstacle(SealedCause::Removed, REMOVED);
+        self.deal(change).await
+    }
+
+    /// Refuses a change of the members, before its first effect, unless this node is a voter and
+    /// is not among the `leaving` ones. The client then tries another node.
+    pub(super) fn check_stays(&self, leaving: &[&str]) -> Result<(), RequestError> {
+        self.check_is_voter()?;
+        let name = self.node.name.as_str();
+        // The removal of the last member fails with a better reason.
+        if leaving.contains(&name) && self.roster()?.voters().len() > 1 {
+            return Err(unavailable(format!(
+                "{name} cannot carry out its own removal; send the command to another node"
+            )));
         }
-        Ok(epoch)
+        Ok(())
+    }
+
+    fn check_is_voter(&self) -> Result<(), RequestError> {
+        match self.hosted.is_member()? {
+            true => Ok(()),
+            false => Err(unavailable(format!(
+                "{} is not a voter, and cannot change the members; send the command to another node",
+                self.node.name
+            ))),
+        }
     }
 
     /// Refuses the removal of `name` unless a majority of the `staying` voters has the complete,
@@ -152,14 +183,6 @@ impl AdminProcedure<'_> {
             [Step::AcceptAuditLoss.to_parameter(), ("auditCopies", survey.to_string())];
         self.commit_step(Guards::new(), Vec::new(), &parameters, &[name]).await?;
         Ok(())
-    }
-
-    /// Returns a while after this node has wiped its keys, which leaves time for a late answer.
-    async fn wait_until_long_wiped(&self) {
-        while self.hosted.is_open() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        tokio::time::sleep(Duration::from_secs(2)).await;
     }
 
     /// Ends all approvals and join tokens for the removed node `name`.

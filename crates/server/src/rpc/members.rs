@@ -13,21 +13,25 @@
 //!   *dealing* is one such sharing, and the *plan* is its signed description.
 //! - `share_challenge` and `release_share` give this node's share to a member that lacks the root
 //!   key.
+//! - `remove_sender` runs an operator's command to remove the calling member.
 
 use std::sync::{Arc, Weak};
 
 use conclave_api::error::{RequestError, internal, invalid, precondition, unavailable};
 use conclave_api::grpc::metadata::connection_of;
 use conclave_crypto::SystemEntropy;
+use conclave_kms::AdminAction;
 use conclave_proto::peer::members_server::Members;
 use conclave_proto::peer::{
     AdmitRequest, AdmitResponse, CheckArchiveRequest, CheckArchiveResponse, DescribeRequest,
     DescribeResponse, DrainRequest, DrainResponse, FetchIssuerKeysRequest, FetchIssuerKeysResponse,
     GetNodeInfoRequest, GetNodeInfoResponse, InitializeRequest, InitializeResponse, JoinRequest,
     JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest,
-    ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse, StoreShareRequest,
-    StoreShareResponse, TransferLeadershipRequest, TransferLeadershipResponse,
+    ReleaseShareResponse, RemoveSenderRequest, RemoveSenderResponse, ShareChallengeRequest,
+    ShareChallengeResponse, StoreShareRequest, StoreShareResponse, TransferLeadershipRequest,
+    TransferLeadershipResponse,
 };
+use conclave_proto::v1::RemoveNodeRequest;
 use conclave_replica::{DomainIdentity, PeerCaller};
 use conclave_seal::delivery::decrypt_store_request;
 use conclave_seal::start_code::{Method, decrypt_request};
@@ -40,12 +44,19 @@ use crate::hosted::HostedDomain;
 use crate::issuers::logins::fetch_for_follower;
 use crate::membership::add::add_node_with_token;
 use crate::membership::enter::{enter_as_initial_member, enter_as_learner};
+use crate::membership::leave::{decode_caller, encode_failure};
+use crate::membership::remove::finish_removal;
 use crate::node::Node;
 use crate::peer::credentials::PeerProof;
+use crate::rpc::procedure_call::{Gate, ProcedureCall, Quorum};
 use crate::rpc::standby::revoked_node::RecoveryNotice;
 use crate::status::local_status;
 use crate::unseal::exchange::{issue_challenge, release_own_share};
 use crate::unseal::own_share::{find_seal_problem, store_own_share};
+
+/// The age at which a forwarded command is refused, so that one that was held back in the network
+/// cannot take effect long after its client has given up.
+const FORWARDED_AGE_MS_MAX: u64 = 15_000;
 
 /// The handler of the service. The reference is weak, because the node owns the routes.
 pub(crate) struct MembersApi(Weak<Node>);
@@ -258,6 +269,30 @@ impl Members for MembersApi {
             .await
             .map_err(|error| unavailable(error.to_string()))?;
         Ok(Response::new(TransferLeadershipResponse {}))
+    }
+
+    async fn remove_sender(
+        &self,
+        request: Request<RemoveSenderRequest>,
+    ) -> Result<Response<RemoveSenderResponse>, Status> {
+        let (node, hosted, name) = self.check_target_and_caller(&request)?;
+        let RemoveSenderRequest { caller, began_index, sent_ms, force, accept_audit_loss } =
+            request.into_inner();
+        if hosted.best_time_ms().saturating_sub(sent_ms) > FORWARDED_AGE_MS_MAX {
+            return Err(unavailable("the forwarded command has arrived too late").into());
+        }
+        let caller = decode_caller(caller.unwrap_or_default(), node.cluster.as_ref())?;
+        // The sender may be the only member that is not drained.
+        let call = ProcedureCall::accept(&node, caller, Quorum::Required, Gate::Bypass)?;
+        let removal = RemoveNodeRequest { name, force, accept_audit_loss, compromised: false };
+        let removed = call.run_to_completion(AdminAction::RemoveNode, move |procedure| {
+            Box::pin(async move {
+                procedure.take_over_from(&removal.name);
+                finish_removal(procedure, &removal, began_index).await
+            })
+        });
+        let failure = removed.await.err().map(encode_failure);
+        Ok(Response::new(RemoveSenderResponse { failure }))
     }
 
     async fn drain(

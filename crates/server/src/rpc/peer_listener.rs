@@ -50,9 +50,9 @@ const WITHOUT_PROOF: [&str; 8] = [
     "/conclave.peer.v1.Members/ReleaseShare",
     "/conclave.peer.v1.Members/NodeStatus",
 ];
-/// Requests to the leader, which also require membership. A removed node may still have a valid
-/// root key.
-const FOR_MEMBERS: [&str; 4] = [
+/// The requests that also require membership. A removed node may still have a valid root key.
+const FOR_MEMBERS: [&str; 5] = [
+    "/conclave.peer.v1.Members/RemoveSender",
     "/conclave.peer.v1.Replication/Propose",
     "/conclave.peer.v1.Replication/ReadIndex",
     "/conclave.peer.v1.Replication/AddLearner",

@@ -92,7 +92,7 @@ fn one_to_three_to_five_to_three_under_load() {
     assert_logs_agree(&cluster, 5);
     load.wait_for_more(50);
 
-    // The leader removes itself. Then a different node requests the removal of the new leader.
+    // The leader is asked for its own removal. Then a different node requests the removal of the new leader.
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let first = cluster.leader();
     let four: Vec<&str> = all.into_iter().filter(|id| *id != first).collect();

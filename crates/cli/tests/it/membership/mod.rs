@@ -5,6 +5,7 @@ pub mod empty_nodes;
 mod growing;
 mod init;
 mod join_token;
+mod leaving;
 mod members;
 mod regions;
 mod rolling;

@@ -41,8 +41,7 @@ fn every_procedure_ends_with_its_result() {
         });
     }
 
-    // A node that removes itself can write no closing entry, so the commit must tell the result.
-    // The node may wipe its keys before it answers. The client then retries at n2.
+    // A removed node can write no closing entry, so the commit must tell the result.
     cluster.set_endpoints(&["n1", "n2"]);
     run(&mut cluster.command("node remove n1", &[]));
     cluster.set_endpoints(&["n2"]);
