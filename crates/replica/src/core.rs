@@ -75,7 +75,7 @@ pub(crate) struct Core {
     /// Allows one membership change at a time.
     pub(crate) membership_lock: Arc<Mutex<()>>,
     /// Allows one incoming snapshot at a time.
-    pub(crate) snapshot_lock: Arc<Mutex<()>>,
+    pub(crate) is_receiving_snapshot: AtomicBool,
     /// Whether a survey has asked for the verified history, so that the scrub must hurry.
     pub(crate) is_history_wanted: AtomicBool,
     /// Why the last attempt to fetch older audit entries has failed.

@@ -81,6 +81,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         state: state.as_str().to_owned(),
         seal: seal.as_str().to_owned(),
         applied_index: replica.applied_index,
+        is_receiving_snapshot: Some(replica.is_receiving_snapshot),
         audit_size: replica.audit_size,
         audit_head: replica.audit_head.to_vec(),
         leader: replica.leader.filter(|_| has_quorum).unwrap_or_default(),

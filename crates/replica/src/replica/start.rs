@@ -147,7 +147,7 @@ impl Replica {
             resume: parking_lot::Mutex::default(),
             gate: Arc::new(RwLock::new(())),
             membership_lock: Arc::new(Mutex::new(())),
-            snapshot_lock: Arc::new(Mutex::new(())),
+            is_receiving_snapshot: AtomicBool::new(false),
             is_history_wanted: AtomicBool::new(false),
             fetch_failure: parking_lot::Mutex::default(),
             saved_boundaries: parking_lot::Mutex::default(),

@@ -1,6 +1,7 @@
 //! The status report of a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::core::Core;
@@ -41,6 +42,8 @@ pub struct ReplicaStatus {
     pub spare_voters: Option<u32>,
     /// The last log entry in the snapshot on disk.
     pub snapshot_index: Option<u64>,
+    /// Whether a snapshot of the leader is arriving, or is being checked or installed.
+    pub is_receiving_snapshot: bool,
     /// The last log entry that was purged.
     pub purged_index: Option<u64>,
     /// The progress of the startup checks.
@@ -87,6 +90,7 @@ impl ReplicaStatus {
             lags,
             spare_voters,
             snapshot_index: core.snapshots.index(),
+            is_receiving_snapshot: core.is_receiving_snapshot.load(Ordering::Relaxed),
             purged_index: metrics.purged.map(|id| id.index),
             readiness: core.readiness.get(),
             disk_space: *core.disk_space.borrow(),

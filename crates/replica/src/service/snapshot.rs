@@ -12,6 +12,7 @@
 //! state. This node confirms it without an install, or the leader would send nothing else.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_audit::Head;
@@ -22,7 +23,6 @@ use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
 use futures::TryFutureExt;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
-use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
@@ -107,14 +107,14 @@ fn respond(vote: &Vote) -> SnapshotResponse {
 struct Transfer {
     core: Arc<Core>,
     keeps_files: bool,
-    _one_at_a_time: OwnedMutexGuard<()>,
 }
 
 impl Transfer {
     fn begin(core: &Arc<Core>) -> Result<Self, Status> {
-        let busy = |_| Status::unavailable("this node is receiving a snapshot already");
-        let lock = core.snapshot_lock.clone().try_lock_owned().map_err(busy)?;
-        Ok(Self { core: core.clone(), keeps_files: false, _one_at_a_time: lock })
+        if core.is_receiving_snapshot.swap(true, Ordering::Acquire) {
+            return Err(Status::unavailable("this node is receiving a snapshot already"));
+        }
+        Ok(Self { core: core.clone(), keeps_files: false })
     }
 
     /// A node that stops may still be installing the files. Its next start removes them.
@@ -128,6 +128,7 @@ impl Drop for Transfer {
         if !self.keeps_files {
             self.core.snapshots.discard_incoming();
         }
+        self.core.is_receiving_snapshot.store(false, Ordering::Release);
     }
 }
 

@@ -18,7 +18,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use conclave_api::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use conclave_audit::parameters::Step;
@@ -27,12 +26,10 @@ use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, JoinRequest};
 use conclave_proto::record::{Admission, Member};
 use conclave_proto::v1::{AddNodesRequest, InitMember};
-use conclave_replica::{MembershipError, PeerNode};
 use conclave_seal::approval::find_start_code;
 use conclave_seal::membership::admission::{AdmissionRequest, Verdict, check_name};
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{RaftId, Roster};
-use conclave_store::{Kind, RecordId, View};
 use conclave_transport::call;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
@@ -41,11 +38,11 @@ use tracing::info;
 use crate::admin::dealing::DealingChange;
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
-use crate::execute::commit::read_barrier;
 use crate::execute::rate_limit::check_rate;
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::membership::admission::add_node_action;
+use crate::membership::catch_up::catch_up;
 use crate::membership::verify::{check_nodes, member_record, unverified_reason, verify_node};
 use crate::node::Node;
 use crate::peer::client::start_lookups;
@@ -53,8 +50,6 @@ use crate::peer::dialer::RequiredProof;
 
 /// The limit on new nodes in a single change.
 const ADDED_MAX: usize = 8;
-/// How long a learner may take to copy the records and the audit log.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Admits nodes, waits for their catch-up, and promotes all new nodes to voters in a single change.
 pub(crate) async fn add_nodes(
@@ -191,44 +186,12 @@ async fn are_members(
     Ok(true)
 }
 
-/// Makes an admitted node a learner, and waits until the node has the log.
-async fn catch_up(
-    hosted: &HostedDomain,
-    joiner: &Member,
-    deadline: Instant,
-) -> Result<(), RequestError> {
-    let Member { name, peer, raft_id, .. } = joiner;
-    loop {
-        // Read the guards first. The leader then refuses if the check below is out of date.
-        let records = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
-        let guards = records.map(|id| (id, hosted.replica.view().guard(&id))).into();
-        let admissions = hosted.admissions()?;
-        if !hosted
-            .roster()?
-            .replicas(&admissions)
-            .any(|(it, _)| it.name == *name && it.enrolment_key == joiner.enrolment_key)
-        {
-            return Err(precondition(format!("{name} was removed during its catch-up")));
-        }
-        let node = PeerNode { name: name.clone(), peer: peer.clone() };
-        match hosted.replica.add_learner(*raft_id, node, &guards, deadline).await {
-            Ok(_) => break,
-            Err(MembershipError::Conflict) => read_barrier(hosted, deadline).await?,
-            Err(error) => return Err(unavailable(format!("{name} does not catch up: {error}"))),
-        }
-    }
-    info!(name, "caught up");
-    Ok(())
-}
-
 /// Replicates to the admitted nodes as learners, then deals a root key to the enlarged group.
 async fn promote_to_voters(
     procedure: &AdminProcedure<'_>,
     joiners: Vec<Member>,
 ) -> Result<(), RequestError> {
-    let hosted = procedure.hosted;
-    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    try_join_all(joiners.iter().map(|joiner| catch_up(hosted, joiner, deadline))).await?;
+    try_join_all(joiners.iter().map(|joiner| catch_up(procedure, joiner))).await?;
     let (mut next, members_guard) = procedure.roster_with_guard()?;
     let is_member = |new: &Member| next.voter(new.raft_id).is_some();
     if joiners.iter().all(is_member) {

@@ -9,6 +9,7 @@
 pub(crate) mod add;
 mod admission;
 mod audit_key;
+mod catch_up;
 pub(crate) mod enter;
 pub(crate) mod init;
 pub(crate) mod join;

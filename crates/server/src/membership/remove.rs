@@ -69,7 +69,10 @@ pub(crate) async fn finish_removal(
     began: u64,
 ) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
+    // The lock may belong to a command that waits for this node to catch up.
+    let waiting = procedure.node.membership.announce_removal(name);
     let _admin_lock = procedure.lock_and_refresh().await?;
+    drop(waiting);
     // A Raft id is the log index of the node's admission, so an id above `began` belongs to a node
     // that joined after the first attempt of this command.
     if procedure.roster()?.voter_named(name).is_some_and(|member| member.raft_id > began) {

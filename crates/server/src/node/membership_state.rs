@@ -29,4 +29,33 @@ pub(crate) struct MembershipState {
     pub(crate) last_admitted_epoch: AtomicU64,
     /// The names of the nodes with a running admission by join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
+    /// The names in the removals that wait for the admin lock, once for each removal.
+    waiting_removals: Mutex<Vec<String>>,
+}
+
+impl MembershipState {
+    /// Notes a removal of `name` that waits for the admin lock, until the result is dropped.
+    pub(crate) fn announce_removal<'a>(&'a self, name: &'a str) -> WaitingRemoval<'a> {
+        self.waiting_removals.lock().push(name.to_owned());
+        WaitingRemoval { state: self, name }
+    }
+
+    pub(crate) fn is_removal_waiting(&self, name: &str) -> bool {
+        self.waiting_removals.lock().iter().any(|waiting| waiting == name)
+    }
+}
+
+/// See [`MembershipState::announce_removal`].
+pub(crate) struct WaitingRemoval<'a> {
+    state: &'a MembershipState,
+    name: &'a str,
+}
+
+impl Drop for WaitingRemoval<'_> {
+    fn drop(&mut self) {
+        let mut names = self.state.waiting_removals.lock();
+        if let Some(index) = names.iter().position(|name| name == self.name) {
+            names.swap_remove(index);
+        }
+    }
 }

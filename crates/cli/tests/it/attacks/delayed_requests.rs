@@ -2,7 +2,7 @@
 //! later.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
@@ -15,7 +15,8 @@ use prost::Message;
 use tokio::io::AsyncReadExt;
 
 use crate::harness::tls::{Ca, Certificate, handshake, tls};
-use crate::harness::{Cluster, LONG, NodeInfo, json, run, wait_for};
+use crate::harness::{Cluster, LONG, json, run, wait_for};
+use crate::membership::stalled::relay_until_admitted;
 
 /// Longer than the transit time that a node accepts.
 const DELAY: Duration = Duration::from_secs(4);
@@ -241,25 +242,6 @@ fn no_command_stays_queued_behind_a_stalled_command() {
     assert!(refused.contains("n1 is busy with an earlier command"), "{refused}");
     let entries = run(cluster.cli().args(["audit", "list", "--request-id", "queued"]));
     assert!(String::from_utf8_lossy(&entries).contains("RemoveNode"));
-}
-
-/// Forwards new connections to the peer port of `node` only until the node belongs to a domain, so
-/// replication to the node never begins. Returns the relay's address.
-fn relay_until_admitted(node: &NodeInfo) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let (peer, domains) = (node.peer.clone(), node.data_dir.join("domains"));
-    let is_admitted = move || domains.read_dir().is_ok_and(|entries| entries.count() > 0);
-    spawn(move || {
-        for client in listener.incoming().flatten().take_while(|_| !is_admitted()) {
-            let server = TcpStream::connect(&peer).unwrap();
-            for ends in [[&client, &server], [&server, &client]] {
-                let [mut from, mut to] = ends.map(|end| end.try_clone().unwrap());
-                spawn(move || std::io::copy(&mut from, &mut to));
-            }
-        }
-    });
-    address
 }
 
 #[test]

@@ -9,3 +9,4 @@ mod leaving;
 mod members;
 mod regions;
 mod rolling;
+pub mod stalled;

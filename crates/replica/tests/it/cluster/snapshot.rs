@@ -280,3 +280,22 @@ async fn a_leader_whose_snapshot_has_changed_stops_and_the_laggard_catches_up() 
     assert!(reason.contains("the snapshot changed"), "{reason}");
     cluster.commit(laggard, 2).await;
 }
+
+/// The log of a learner stands still during the transfer, which must not look like a stall.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_learner_reports_the_snapshot_that_it_receives() {
+    let mut cluster = Cluster::initialized(1, SMALL).await;
+    commit_many(&cluster, [1, 1], 0, 40).await;
+    purge(cluster.node(1), take_first_snapshot(cluster.node(1)).await).await;
+    cluster.start(2).await;
+    cluster.links.delay(std::time::Duration::from_millis(100));
+    let is_receiving = || cluster.node(2).status().is_receiving_snapshot;
+    assert!(!is_receiving());
+    let guards = BTreeMap::new();
+    let (added, ()) = tokio::join!(
+        cluster.node(1).add_learner(2, cluster.peer(2), &guards, soon()),
+        eventually("the transfer shows", async || is_receiving().then_some(())),
+    );
+    added.unwrap();
+    eventually("the transfer ends", async || (!is_receiving()).then_some(())).await;
+}
