@@ -74,7 +74,7 @@ pub(crate) struct Core {
     pub(crate) gate: Arc<RwLock<()>>,
     /// Allows one membership change at a time.
     pub(crate) membership_lock: Arc<Mutex<()>>,
-    /// Allows one incoming snapshot at a time.
+    /// Set while a snapshot arrives, which allows one at a time.
     pub(crate) is_receiving_snapshot: AtomicBool,
     /// Whether a survey has asked for the verified history, so that the scrub must hurry.
     pub(crate) is_history_wanted: AtomicBool,

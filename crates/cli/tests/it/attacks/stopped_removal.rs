@@ -3,7 +3,7 @@
 
 use conclave_hsm_faults::softhsm;
 
-use crate::harness::{Cluster, LONG, json, run, spare_node, wait_for};
+use crate::harness::{Cluster, LONG, json, spare_node, wait_for};
 
 fn try_remove(cluster: &Cluster, name: &str) -> Result<(), String> {
     json(cluster.cli_at("n1").args(["--output", "json", "--timeout", "6", "node", "remove", name]))
@@ -36,7 +36,7 @@ fn a_retried_removal_succeeds_only_with_a_new_root_key() {
 /// Four nodes have the threshold 3, and three nodes the threshold 2. Only n1 stores a new share.
 #[test]
 #[ignore = "long: a further attack"]
-fn the_status_shows_the_lower_threshold_of_a_failed_removal() {
+fn the_status_shows_the_lower_threshold_of_a_removal_until_its_shares_are_deleted() {
     if !softhsm::ready() {
         return;
     }
@@ -44,10 +44,15 @@ fn the_status_shows_the_lower_threshold_of_a_failed_removal() {
     let detail = || Some(cluster.own_status("n1")?["detail"].as_str().unwrap_or("").to_owned());
     let is_lower = || detail().is_some_and(|it| it.contains("lowered the share threshold"));
     ["n2", "n3"].iter().for_each(|id| cluster.tokens(id).remove_tokens());
-    try_remove(&cluster, "n4").unwrap_err();
-    wait_for("the warning", LONG, || is_lower().then_some(()));
-
-    ["n2", "n3"].iter().for_each(|id| cluster.tokens(id).restore_tokens());
-    run(cluster.cli().args(["operator", "rotate-root"]));
-    wait_for("the end of the warning", LONG, || detail()?.is_empty().then_some(()));
+    // The dealer waits for the answer of n3.
+    cluster.stop_process("n3");
+    std::thread::scope(|scope| {
+        let removal = scope.spawn(|| try_remove(&cluster, "n4"));
+        wait_for("the warning", LONG, || is_lower().then_some(()));
+        cluster.continue_process("n3");
+        removal.join().unwrap().unwrap_err();
+    });
+    wait_for("the shares of the failed removal to go", LONG, || {
+        (cluster.shares_of("n1").len() == 1 && !is_lower()).then_some(())
+    });
 }
