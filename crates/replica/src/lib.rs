@@ -15,7 +15,7 @@
 //! | `audit_log` | the segment files of the audit log |
 //! | `state_machine`, `snapshot` | the applied state and its snapshots |
 //! | `raft_adapter` | connects the applied state and the snapshots to openraft |
-//! | `fence` | keeps an old group from serving beside a promoted standby |
+//! | [`fence`] | keeps an old group from serving beside a promoted standby, and judges a promotion |
 //! | [`clock`], `liveness`, `readiness` | cluster time, contact with other nodes, startup progress |
 //! | `network` | outgoing calls to other members |
 //! | `merger` | collects the batches of busy nodes for one log entry |
@@ -77,7 +77,7 @@ mod counters;
 mod disk;
 pub mod early_commit;
 mod election;
-mod fence;
+pub mod fence;
 #[doc(hidden)]
 pub mod fuzzing;
 mod histogram;

@@ -25,12 +25,12 @@ use crate::types::{LogId, RaftId};
 pub const FENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Answers count for this long after the start of their poll. A promotion waits for longer, so the
 /// last answer of the standby has expired by then.
-pub(crate) const POLL_WINDOW: Duration = Duration::from_secs(2);
+pub const POLL_WINDOW: Duration = Duration::from_secs(2);
 /// A challenge is valid in its own period and in the next period.
 const CHALLENGE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The time since the start of the machine.
-pub(crate) type BootTime = Duration;
+pub type BootTime = Duration;
 
 /// An unpredictable name of one fence of one process. An operator signs the name, so the signature
 /// is newer than the fence, whatever the operator's clock says.
@@ -47,7 +47,7 @@ pub struct FenceStatus {
 
 /// The fence of one process.
 #[derive(Clone)]
-pub(crate) struct Fence {
+pub struct Fence {
     timeout: Duration,
     secret: [u8; 32],
     /// The node is fenced from this time on. `None` while the domain needs no fence.
@@ -57,24 +57,24 @@ pub(crate) struct Fence {
 
 impl Fence {
     /// The state of a node that needs no fence. `secret` must be random.
-    pub(crate) fn new(timeout: Duration, secret: [u8; 32]) -> Self {
+    pub fn new(timeout: Duration, secret: [u8; 32]) -> Self {
         Self { timeout, secret, fenced_from: None, is_since_start: false }
     }
 
     /// Fences a starting node, which cannot know what has happened in its absence.
-    pub(crate) fn raise_at_start(&mut self, now: BootTime) {
+    pub fn raise_at_start(&mut self, now: BootTime) {
         (self.fenced_from, self.is_since_start) = (Some(now), true);
     }
 
     /// `None` unless the node is fenced.
-    pub(crate) fn status(&self, now: BootTime) -> Option<FenceStatus> {
+    pub fn status(&self, now: BootTime) -> Option<FenceStatus> {
         let age = now.checked_sub(self.fenced_from?)?;
         Some(FenceStatus { age, is_since_start: self.is_since_start })
     }
 
     /// Starts, renews or drops the lease of an unfenced node. Never lifts a fence: after a pause of
     /// the process, `has_quorum` is stale.
-    pub(crate) fn renew(&mut self, is_needed: bool, has_quorum: bool, now: BootTime) {
+    pub fn renew(&mut self, is_needed: bool, has_quorum: bool, now: BootTime) {
         if self.status(now).is_some() {
             return;
         }
@@ -86,7 +86,7 @@ impl Fence {
     }
 
     /// Lifts the fence if `poll` shows that nobody has promoted a standby. Returns the reason.
-    pub(crate) fn lift_by_poll(&mut self, poll: &Poll, now: BootTime) -> Option<&'static str> {
+    pub fn lift_by_poll(&mut self, poll: &Poll, now: BootTime) -> Option<&'static str> {
         if self.status(now).is_none() || now > poll.began + POLL_WINDOW {
             return None;
         }
@@ -102,18 +102,14 @@ impl Fence {
     }
 
     /// The value that an operator must sign. `None` unless the node is fenced.
-    pub(crate) fn challenge(&self, now: BootTime) -> Option<Challenge> {
+    pub fn challenge(&self, now: BootTime) -> Option<Challenge> {
         let period = self.status(now)?.age.as_secs() / CHALLENGE_PERIOD.as_secs();
         let fenced_from = self.fenced_from?.as_nanos().to_be_bytes();
         Some(sha256(&[&self.secret, &fenced_from, &period.to_be_bytes()]))
     }
 
     /// Lifts the fence if an operator has signed a valid challenge. Returns the lifted fence.
-    pub(crate) fn lift_by_operator(
-        &mut self,
-        signed: &[Challenge],
-        now: BootTime,
-    ) -> Option<FenceStatus> {
+    pub fn lift_by_operator(&mut self, signed: &[Challenge], now: BootTime) -> Option<FenceStatus> {
         let status = self.status(now)?;
         let previous = now.checked_sub(CHALLENGE_PERIOD).and_then(|then| self.challenge(then));
         let valid = [self.challenge(now), previous];
@@ -131,17 +127,18 @@ impl Fence {
 
 /// What a member says about itself, with a proof of the root key and under its own Raft id.
 #[derive(Clone, Debug)]
-pub(crate) struct PollResponse {
+pub struct PollResponse {
     /// Whether the member has seen a commit that began after the poll.
-    pub(crate) has_quorum: bool,
-    pub(crate) last_log_id: Option<LogId>,
+    pub has_quorum: bool,
+    /// The end of the member's log. `None` for an empty log.
+    pub last_log_id: Option<LogId>,
     /// The voters in the newest configuration of the member's log.
-    pub(crate) voters: BTreeSet<RaftId>,
+    pub voters: BTreeSet<RaftId>,
 }
 
 /// One round of questions to all members.
 #[derive(Clone, Debug)]
-pub(crate) struct Poll {
+pub struct Poll {
     began: BootTime,
     own_log_id: Option<LogId>,
     answers: BTreeMap<RaftId, PollResponse>,
@@ -149,17 +146,18 @@ pub(crate) struct Poll {
 
 impl Poll {
     /// Must be called before the first question is sent.
-    pub(crate) fn begin(own_id: RaftId, own: PollResponse, now: BootTime) -> Self {
+    pub fn begin(own_id: RaftId, own: PollResponse, now: BootTime) -> Self {
         Self { began: now, own_log_id: own.last_log_id, answers: BTreeMap::from([(own_id, own)]) }
     }
 
-    pub(crate) fn record(&mut self, id: RaftId, answer: PollResponse) {
+    /// Adds the answer of the member `id`.
+    pub fn record(&mut self, id: RaftId, answer: PollResponse) {
         self.answers.insert(id, answer);
     }
 
     /// The voters without an answer. A newer log may name further voters. An older log does not
     /// count, because its voters may have been removed.
-    pub(crate) fn silent_voters(&self) -> BTreeSet<RaftId> {
+    pub fn silent_voters(&self) -> BTreeSet<RaftId> {
         let current = self.answers.values().filter(|it| it.last_log_id >= self.own_log_id);
         let voters = current.flat_map(|answer| &answer.voters);
         voters.filter(|id| !self.answers.contains_key(id)).copied().collect()

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_input::time::now_ms;
 use conclave_proto::seal::{Recovered, RecoveredDiskKey, ReplayedChanges};
+use conclave_replica::fence::verdict::Verdict;
 use conclave_replica::recovery::{self, RecoveryError};
 use conclave_replica::{ApplyError, PeerNode};
 use conclave_seal::DomainId;
@@ -30,7 +31,6 @@ use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
 use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput, SourceSummary};
 use crate::recovery::target::{RecoveryOptions, Target};
-use crate::recovery::verdict::Verdict;
 
 /// The result of [`begin`].
 #[derive(Clone, Debug)]

@@ -28,11 +28,13 @@ mod survey;
 mod target;
 mod time_limit;
 mod unreplayed;
-mod verdict;
 mod waiting_keys;
 
 pub use backup::{open_backup, read_inventory};
 pub use begin::{RecoveredDataDir, begin};
+pub use conclave_replica::fence::verdict::{
+    LogPosition, MemberAnswer, Obstacle, PeerReport, QUIET_PERIOD, Verdict,
+};
 pub use conclave_replica::recovery::RecoveryError;
 pub use empty_node::EmptyNode;
 pub use error::RecoverError;
@@ -46,4 +48,3 @@ pub use saved_keys::{
 pub use source::{DomainTerms, RecoveryInput, SourceSummary, default_audit_dir, inspect};
 pub(crate) use target::admit_region;
 pub use target::{RecoveryOptions, check_begin, check_target, check_unused};
-pub use verdict::{LogPosition, MemberAnswer, Obstacle, PeerReport, QUIET_PERIOD, Verdict};

@@ -24,6 +24,9 @@ use std::sync::Arc;
 
 use conclave_backup::Repository;
 use conclave_proto::record::Member;
+use conclave_replica::fence::verdict::{
+    LogPosition, MemberAnswer, Obstacle, QUIET_PERIOD, Verdict, judge,
+};
 use conclave_replica::recovery::SourceContents;
 use conclave_seal::membership::{RecoveryCheck, SurvivalGoal};
 use conclave_seal::{DomainId, RaftId};
@@ -44,7 +47,6 @@ use crate::recovery::source::{
 };
 use crate::recovery::survey::Surveyor;
 use crate::recovery::target::{RecoveryOptions, Target};
-use crate::recovery::verdict::{LogPosition, MemberAnswer, Obstacle, QUIET_PERIOD, Verdict, judge};
 
 /// A standby whose data directory is locked and authenticated.
 pub struct Promotion {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::Member;
+use conclave_replica::fence::verdict::{LogPosition, MemberAnswer, PeerReport};
 use conclave_seal::membership::RecoveryCheck;
 use conclave_seal::{DomainId, RaftId};
 use conclave_transport::call;
 
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::{Dialer, RequiredProof};
-use crate::recovery::verdict::{LogPosition, MemberAnswer, PeerReport};
 
 /// The standby as a caller of its peers.
 pub(super) struct Surveyor {

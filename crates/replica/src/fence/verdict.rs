@@ -93,7 +93,7 @@ pub enum Obstacle {
 ///
 /// # Errors
 /// The most lasting obstacle.
-pub(super) fn judge(
+pub fn judge(
     (own_id, own_log): (u64, LogPosition),
     members: &[MemberAnswer],
     voter_sets: &[BTreeSet<u64>],
