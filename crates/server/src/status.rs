@@ -373,7 +373,8 @@ pub(crate) async fn fetch_member_status(
     let fetch = async |required| {
         let mut client =
             node.dialer.any_region().client(&member.name, &member.peer, to, required).ok()?;
-        let reports = client.node_status(NodeStatusRequest { requester: hosted.raft_id().0 });
+        let reports = client
+            .node_status(NodeStatusRequest { requester: hosted.raft_id().0, is_survey: false });
         call(STATUS_TIMEOUT, reports).await.ok()
     };
     let (proven, any) = tokio::join!(fetch(RequiredProof::Open), fetch(RequiredProof::None));

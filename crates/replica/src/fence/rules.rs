@@ -13,11 +13,14 @@
 //! - A new node starts unfenced, because its log is empty. The lease needs only contact with a
 //!   quorum, so a long transfer of a snapshot does not end the lease. A single voter answers its
 //!   own poll.
+//! - A promotion relies on the fences of the members that answer its survey. So an answer ends all
+//!   challenges, and with them every statement of `standby resume` that is still on its way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conclave_crypto::sha256;
+use conclave_planted_bugs::Bug;
 
 use crate::types::{LogId, RaftId};
 
@@ -118,6 +121,14 @@ impl Fence {
         }
         self.start_lease(now);
         Some(status)
+    }
+
+    /// Draws a new challenge, so that no earlier signature lifts the fence. Must be called before
+    /// [`Self::status`] is read for the survey of a promotion.
+    pub fn answer_survey(&mut self) {
+        if !Bug::ResumeSurvivesSurvey.is_active() {
+            self.secret = sha256(&[&self.secret]);
+        }
     }
 
     fn start_lease(&mut self, now: BootTime) {

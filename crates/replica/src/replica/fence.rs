@@ -60,6 +60,12 @@ impl Replica {
         self.core.readiness.change_fence(|fence, now| fence.lift_by_operator(signed, now))
     }
 
+    /// Ends all statements that operators have signed for this replica's fence. Must be called
+    /// before [`Self::fence`] is read for the survey of a promotion.
+    pub fn answer_survey(&self) {
+        self.core.readiness.change_fence(|fence, _| fence.answer_survey());
+    }
+
     /// Adds an operator's statement to this replica's answers to polls.
     pub fn pass_on(&self, statement: SignedApproval) {
         *self.core.resume.lock() = Some(statement);

@@ -177,7 +177,8 @@ pub(crate) async fn probe_voters(
             let to = Some((hosted.domain_id(), RaftId(raft_id)));
             let mut client =
                 node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open).ok()?;
-            let response = client.node_status(NodeStatusRequest { requester: own });
+            let response =
+                client.node_status(NodeStatusRequest { requester: own, is_survey: false });
             let response = call(STATUS_TIMEOUT, response).await.ok()?;
             let is_healthy = response.has_quorum && response.detail.is_empty();
             let serves = response.is_open() && !response.drained;

@@ -135,7 +135,8 @@ async fn confirm(node: &Node, hosted: &HostedDomain, member: &Member, index: u64
     else {
         return false;
     };
-    let (request, mut failures) = (NodeStatusRequest { requester: hosted.raft_id().0 }, 0);
+    let (request, mut failures) =
+        (NodeStatusRequest { requester: hosted.raft_id().0, is_survey: false }, 0);
     while failures < FAILURES_MAX {
         match call(CONFIRM_TIMEOUT, client.node_status(request)).await {
             Ok(report) if report.applied_index >= index => return true,

@@ -111,7 +111,8 @@ impl FaultLease {
         client: &mut PeerClient,
     ) -> Result<NodeStatusResponse, String> {
         look_up_peer(peer).await.map_err(|error| format!("second fault: {error}"))?;
-        let status = client.node_status(NodeStatusRequest { requester: self.raft_id });
+        let status =
+            client.node_status(NodeStatusRequest { requester: self.raft_id, is_survey: false });
         match call(STATUS_TIMEOUT, status).await {
             Err(_) => Err(format!("second fault: {name} does not answer as an open node")),
             Ok(status) if !status.is_open() || status.drained => {

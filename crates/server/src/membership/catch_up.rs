@@ -95,7 +95,8 @@ async fn watch_progress(
     while !progress.is_stalled(Instant::now()) {
         sleep(PROBE_INTERVAL).await;
         let Ok(mut client) = procedure.client(joiner, RequiredProof::Open) else { continue };
-        let request = NodeStatusRequest { requester: procedure.hosted.raft_id().0 };
+        let request =
+            NodeStatusRequest { requester: procedure.hosted.raft_id().0, is_survey: false };
         if let Ok(status) = call(PROBE_TIMEOUT, client.node_status(request)).await {
             progress.record(&status, Instant::now());
         }

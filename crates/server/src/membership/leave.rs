@@ -151,7 +151,7 @@ async fn is_removed(procedure: &AdminProcedure<'_>, coordinator: &Member) -> boo
     }
     let required = RequiredProof::Domain(hosted.known_id());
     let Ok(mut client) = procedure.client(coordinator, required) else { return false };
-    let request = NodeStatusRequest { requester: hosted.raft_id().0 };
+    let request = NodeStatusRequest { requester: hosted.raft_id().0, is_survey: false };
     let status = call(STATUS_TIMEOUT, client.node_status(request)).await;
     status.is_err_and(|error| error.is_from_peer && error.code == Code::PermissionDenied)
 }

@@ -103,7 +103,7 @@ async fn ask_voter(
     let Ok(mut client) = dialer.client(&member.name, &member.peer, to, required) else {
         return MembershipReport::NoObjection;
     };
-    let request = NodeStatusRequest { requester: hosted.raft_id().0 };
+    let request = NodeStatusRequest { requester: hosted.raft_id().0, is_survey: false };
     // A node of a later group has another Raft id, and so refuses the call.
     let Err(error) = call(STATUS_TIMEOUT, client.node_status(request)).await else {
         return MembershipReport::NoObjection;

@@ -47,7 +47,8 @@ impl Surveyor {
     ) -> Option<NodeStatusResponse> {
         let to = Some((self.domain, RaftId(member.raft_id)));
         let mut client = self.dialer.client(&member.name, &member.peer, to, required).ok()?;
-        let request = NodeStatusRequest { requester: self.raft_id.0 };
+        let is_survey = required == RequiredProof::Open;
+        let request = NodeStatusRequest { requester: self.raft_id.0, is_survey };
         call(STATUS_TIMEOUT, client.node_status(request)).await.ok()
     }
 

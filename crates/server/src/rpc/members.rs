@@ -255,6 +255,14 @@ impl Members for MembersApi {
                 "another machine took the place of {caller}"
             )));
         }
+        if request.get_ref().is_survey {
+            // Otherwise the thief of a TLS key could keep operators from resuming.
+            let proof = request.extensions().get::<Arc<PeerProof>>();
+            if !proof.is_some_and(|proof| node.credentials.accepts(proof)) {
+                return Err(Status::unauthenticated("a survey needs the proof of a root key"));
+            }
+            hosted.replica.answer_survey();
+        }
         Ok(Response::new(local_status(&node, &hosted)))
     }
 

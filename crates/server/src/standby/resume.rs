@@ -48,7 +48,7 @@ pub(crate) fn resume_standby(
         match hosted.replica.fence() {
             None => Ok(lifted),
             Some(_) => Err(precondition(
-                "the statement is older than this node's fence, or has expired; run `conclave standby resume` again",
+                "the statement is older than this node's fence or than the survey of a promotion, or has expired; check that nobody has promoted, and run `conclave standby resume` again",
             )),
         }
     });

@@ -145,7 +145,7 @@ fn explain_refusal(name: &str, _: &str) -> Option<String> {
             "this is not a current operator share of this domain; use a share from the last `conclave operator deal`"
         }
         Exception::InvalidState => {
-            "the node lacks the root key, or has just restarted; unseal a majority of the nodes, and repeat the command"
+            "the node lacks the root key, has just restarted, or has just answered `conclave standby promote`; unseal a majority of the nodes, check that nobody has promoted, and repeat the command"
         }
         Exception::Throttling => "too many failed attempts; wait a minute",
         _ => return None,

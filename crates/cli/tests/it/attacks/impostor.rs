@@ -236,7 +236,8 @@ impl Impostor {
                 peer::ReleaseShareRequest { requester, epoch: 1, ..Default::default() }
                     .encode_to_vec()
             }
-            "NodeStatus" => peer::NodeStatusRequest { requester: self.raft_id }.encode_to_vec(),
+            "NodeStatus" => peer::NodeStatusRequest { requester: self.raft_id, is_survey: false }
+                .encode_to_vec(),
             // The remaining methods accept an empty message.
             "GetNodeInfo" | "Describe" | "Join" | "InstallSnapshot" | "WatchLeader"
             | "ReadIndex" | "AddLearner" | "ChangeMembers" | "FetchChainEntries"
