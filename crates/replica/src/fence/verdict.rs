@@ -7,9 +7,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::rules::POLL_WINDOW;
+
 /// How long the standby must have been stopped, and every answering member fenced. A fence lifts
 /// if all voters answer within 2 s, so no earlier answer of the standby can lift a fence afterwards.
 pub const QUIET_PERIOD: Duration = Duration::from_secs(5);
+/// A later answer to a survey counts as silence. Between two answers that lie further apart, the
+/// first member could join a quorum with the second, which then fences itself again.
+pub const SURVEY_WINDOW: Duration = Duration::from_secs(2);
+
+const _: () =
+    assert!(POLL_WINDOW.as_millis() + SURVEY_WINDOW.as_millis() < QUIET_PERIOD.as_millis());
 
 /// The end of a Raft log. The order is Raft's: two leaders can have the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

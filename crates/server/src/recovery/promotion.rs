@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use conclave_backup::Repository;
 use conclave_proto::record::Member;
+use conclave_replica::fence::boot_time;
 use conclave_replica::fence::verdict::{
     LogPosition, MemberAnswer, Obstacle, QUIET_PERIOD, Verdict, judge,
 };
@@ -172,7 +173,8 @@ impl Promotion {
         let lookups = join_all(self.others.iter().map(|member| look_up_peer(&member.peer))).await;
         let lookup_errors =
             lookups.into_iter().filter_map(|it| Some(it.err()?.to_string())).collect();
-        let members = join_all(self.others.iter().map(|member| surveyor.ask(member))).await;
+        let began = boot_time();
+        let members = join_all(self.others.iter().map(|member| surveyor.ask(member, began))).await;
         let (leader, index) = (contents.last.leader_id, contents.last.index);
         let own_log = LogPosition { term: leader.term, leader: leader.node_id, index };
         let verdict = judge((summary.raft_id, own_log), &members, &contents.voter_sets);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::Member;
-use conclave_replica::fence::verdict::{LogPosition, MemberAnswer, PeerReport};
+use conclave_replica::fence::verdict::{LogPosition, MemberAnswer, PeerReport, SURVEY_WINDOW};
+use conclave_replica::fence::{BootTime, boot_time};
 use conclave_seal::membership::RecoveryCheck;
 use conclave_seal::{DomainId, RaftId};
 use conclave_transport::call;
@@ -21,9 +22,15 @@ pub(super) struct Surveyor {
 }
 
 impl Surveyor {
-    pub(super) async fn ask(&self, member: &Member) -> MemberAnswer {
+    /// `began` is the start of the whole survey.
+    pub(super) async fn ask(&self, member: &Member, began: BootTime) -> MemberAnswer {
+        // The time limit of a call lets an answer through that has waited for a paused process.
+        let fetch_in_time = async {
+            let status = self.fetch_status(member, RequiredProof::Open).await;
+            status.filter(|_| boot_time() <= began + SURVEY_WINDOW)
+        };
         let (proven, claimed, is_promoted) = tokio::join!(
-            self.fetch_status(member, RequiredProof::Open),
+            fetch_in_time,
             self.fetch_status(member, RequiredProof::None),
             self.shows_later_recovery(member),
         );
