@@ -127,7 +127,7 @@ fn fail_over_two_one(job: &Job, cluster: &mut Cluster, _round: u32) -> Result<Fa
     let lost_at = lose_home(cluster)?;
     let calls = load.abandon();
     let promotion = promote(cluster, standby, cluster.nodes_in(HOME))?;
-    ensure!(promotion.may_lose_writes, "the command does not warn of lost writes");
+    ensure!(promotion.verdict == "may-lose-writes", "the command does not warn of lost writes");
     Ok(Failover {
         calls,
         lost_at,
@@ -161,7 +161,11 @@ fn fail_over_two_two(job: &Job, cluster: &mut Cluster, round: u32) -> Result<Fai
         reopen(cluster, older)?;
     }
     let promotion = promote(cluster, newer, [])?;
-    ensure!(!promotion.may_lose_writes, "the command warns of lost writes");
+    ensure!(
+        promotion.verdict == "lossless-unless-promoted",
+        "the verdict is {}",
+        promotion.verdict
+    );
     let (safe_index, older_disk_refused) = (u64::MAX, tries_older);
     Ok(Failover { calls, lost_at, safe_index, promoted: newer, promotion, older_disk_refused })
 }

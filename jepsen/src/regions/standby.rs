@@ -22,7 +22,7 @@ pub(super) struct Promotion {
     /// From the accepted command to the first Encrypt.
     pub(super) took: Duration,
     /// What the command told the operator.
-    pub(super) may_lose_writes: bool,
+    pub(super) verdict: String,
 }
 
 /// Takes the home region away. Returns a time at which the loss was complete for the other region.
@@ -68,7 +68,9 @@ pub(super) fn promote_with(
         }
     })?;
     let report: Value = serde_json::from_str(&report?)?;
-    let may_lose_writes = report["may_lose_writes"].as_bool().context("may_lose_writes")?;
+    let verdict = report["verdict"].as_str().context("no verdict")?.to_owned();
+    // In every scenario, the other site is silent.
+    ensure!(report["may_lose_writes"] == true, "the command promises to lose no write");
 
     finish_recovery(cluster, standby)?;
     let client = {
@@ -76,7 +78,7 @@ pub(super) fn promote_with(
         cluster.client_of(ADMIN, [standby])?
     };
     block_on(client.encrypt(encrypt_request())).context("the first Encrypt")?;
-    Ok(Promotion { took: began.elapsed(), may_lose_writes })
+    Ok(Promotion { took: began.elapsed(), verdict })
 }
 
 /// Starts and opens a node after a promotion or a restore.

@@ -214,7 +214,7 @@ fn of_two_standbys_only_the_newer_is_promoted_and_loses_nothing() {
     cluster.set_endpoints(&["n3"]);
     json(&mut with_shares(&cluster, "operator recover")).unwrap();
     let first = promote(&cluster, "n4", "").unwrap();
-    assert_eq!(first["may_lose_writes"], false, "{first}");
+    assert_eq!(first["verdict"], "lossless-unless-promoted", "{first}");
     assert_eq!(first["members"][2]["state"], "fenced", "{first}");
     // A repeated promotion starts from the same old files.
     let second = promote(&cluster, "n4", "").unwrap();

@@ -3,9 +3,14 @@
 //! A *fenced* member takes no part in Raft, and stays fenced while the standby is stopped, unless
 //! other members form a quorum. So if the silent members are no quorum, the old group commits
 //! nothing more, and each committed entry is on the standby or on a member that has answered.
+//!
+//! A silent member may still have been promoted, and may acknowledge writes as a group of its own.
+//! No rule can tell that from its loss, so only operators can rule it out.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+use conclave_planted_bugs::Bug;
 
 use super::rules::POLL_WINDOW;
 
@@ -66,8 +71,14 @@ pub struct MemberAnswer {
 /// The terms of a promotion that may go ahead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The silent members are no quorum, so no acknowledged write is lost.
+    /// All members have answered, so no acknowledged write is lost.
     Lossless,
+    /// The silent members are no quorum, so the standby has all that the old group has committed.
+    /// But one of them may have been promoted.
+    LosslessUnlessPromoted {
+        /// The names of the members that nobody must have promoted.
+        silent: Vec<String>,
+    },
     /// The silent members are a quorum. They may have later writes, and may still be serving.
     MayLoseWrites {
         /// The names of the members that must be switched off.
@@ -135,9 +146,16 @@ pub fn judge(
     }
     let has_quorum =
         |voters: &BTreeSet<u64>| voters.difference(&stopped).count() * 2 > voters.len();
-    Ok(match voter_sets.is_empty() || voter_sets.iter().any(has_quorum) {
-        true => Verdict::MayLoseWrites { silent },
-        false => Verdict::Lossless,
+    if voter_sets.is_empty() || voter_sets.iter().any(has_quorum) {
+        return Ok(Verdict::MayLoseWrites { silent });
+    }
+    // While the removal of a voter is unfinished, the standby has neither its name nor its address.
+    let mut unasked: BTreeSet<_> = voter_sets.iter().flatten().collect();
+    unasked.retain(|id| **id != own_id && members.iter().all(|member| member.raft_id != **id));
+    silent.extend(unasked.iter().map(|id| format!("the voter with the Raft id {id}")));
+    Ok(match silent.is_empty() || Bug::SilentSiteCalledLossless.is_active() {
+        true => Verdict::Lossless,
+        false => Verdict::LosslessUnlessPromoted { silent },
     })
 }
 
@@ -169,6 +187,11 @@ mod tests {
         Ok(Verdict::MayLoseWrites { silent: silent.iter().map(|&name| name.into()).collect() })
     }
 
+    fn conditional(silent: &[&str]) -> Result<Verdict, Obstacle> {
+        let silent = silent.iter().map(|&name| name.into()).collect();
+        Ok(Verdict::LosslessUnlessPromoted { silent })
+    }
+
     #[test]
     fn the_answers_decide_the_verdict() {
         let same = fenced(5_000, OWN);
@@ -184,13 +207,14 @@ mod tests {
             // 2+1
             (vec![Silent, Silent], lossy(&["n1", "n2"])),
             (vec![Silent, claim], lossy(&["n1", "n2"])),
-            (vec![Silent, same], Ok(Verdict::Lossless)),
+            (vec![Silent, same], conditional(&["n1"])),
+            (vec![same, same], Ok(Verdict::Lossless)),
             (vec![unfenced, unfenced], not_fenced("n1")),
             (vec![later(101), Serving], Err(Obstacle::Serving("n2".into()))),
             // 2+2
-            (vec![Silent, Silent, same], Ok(Verdict::Lossless)),
-            (vec![Silent, claim, later(99)], Ok(Verdict::Lossless)),
-            (vec![Silent, Silent, fenced(9_000, longer_but_older)], Ok(Verdict::Lossless)),
+            (vec![Silent, Silent, same], conditional(&["n1", "n2"])),
+            (vec![Silent, claim, later(99)], conditional(&["n1", "n2"])),
+            (vec![Silent, Silent, fenced(9_000, longer_but_older)], conditional(&["n1", "n2"])),
             (vec![Silent, Silent, later(101)], newer("n3")),
             (vec![Silent, Silent, fenced(9_000, later_term)], newer("n3")),
             (vec![Silent, Silent, fenced(9_000, later_leader)], newer("n3")),
@@ -200,7 +224,7 @@ mod tests {
             (vec![Serving, later(101), Promoted], Err(Obstacle::Promoted("n3".into()))),
             // 3+2
             (vec![Silent, Silent, Silent, same], lossy(&["n1", "n2", "n3"])),
-            (vec![Silent, Silent, same, same], Ok(Verdict::Lossless)),
+            (vec![Silent, Silent, same, same], conditional(&["n1", "n2"])),
             (vec![Silent, later(101), later(103), later(102)], newer("n3")),
             (vec![Silent, Silent, unfenced, later(101)], newer("n4")),
         ] {
@@ -211,8 +235,10 @@ mod tests {
     #[test]
     fn an_unfinished_change_of_the_voters_counts_in_both_configurations() {
         let answers = [Silent, Silent, fenced(5_000, OWN)];
-        assert_eq!(judge_with(&answers, &[&[0, 1, 3]]), Ok(Verdict::Lossless));
+        assert_eq!(judge_with(&answers, &[&[0, 1, 3]]), conditional(&["n1", "n2"]));
         assert_eq!(judge_with(&answers, &[&[0, 1, 2]]), lossy(&["n1", "n2"]));
         assert_eq!(judge_with(&answers, &[&[0, 1, 2, 3, 4]]), lossy(&["n1", "n2"]));
+        let leaving = conditional(&["the voter with the Raft id 3"]);
+        assert_eq!(judge_with(&[fenced(5_000, OWN); 2], &[&[0, 1, 2, 3]]), leaving);
     }
 }

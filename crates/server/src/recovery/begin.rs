@@ -151,7 +151,10 @@ async fn write_domain(
             || saved.is_some_and(|it| it.summary.holds_clients),
         add_region: added_region.clone(),
         accept_audit_loss: target.options.accept_audit_loss && lost_audit.is_some(),
-        lossless: verdict == Some(&Verdict::Lossless),
+        lossless: matches!(
+            verdict,
+            Some(Verdict::Lossless | Verdict::LosslessUnlessPromoted { .. })
+        ),
         migrated: target.options.is_migration,
         keys_sha256,
         replayed: replay.map(|it| ReplayedChanges {

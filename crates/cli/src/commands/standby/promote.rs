@@ -27,8 +27,8 @@ pub(crate) struct PromoteArgs {
     /// shares. The shares stay on this machine.
     #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
-    /// Confirm without a prompt that these silent members are switched off, and accept the loss of
-    /// their last writes.
+    /// Confirm without a prompt that these silent members are switched off and were not promoted,
+    /// and accept the loss of their last writes.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     switched_off: Vec<NodeName>,
     #[command(flatten)]
@@ -60,16 +60,22 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
         let keys = saved_keys::describe_for_disk(&summary, saved.as_ref().map(|it| it.summary()));
         let survey = app.wait("asking the members", promotion.survey()).await?;
         let facts = Some((survey.verdict.clone(), keys.clone()));
+        let is_unconfirmed = |silent: &[String]| silent.iter().any(|it| !switched_off.contains(it));
+        // Operators can rule out another promotion only at a terminal. A script goes ahead.
+        let asks_about_promotion = io::stdin().is_terminal()
+            && matches!(&survey.verdict, Ok(Verdict::LosslessUnlessPromoted { silent }) if is_unconfirmed(silent));
         if shown != facts {
             let text = describe(&survey, &summary) + &keys;
-            app.show_for_review(&text, args.switched_off.is_empty())?;
+            app.show_for_review(&text, args.switched_off.is_empty() || asks_about_promotion)?;
             shown = facts;
         }
         let verdict = survey.verdict.clone();
         match verdict.map_err(|obstacle| CliError::NotDone(printable(&obstacle.to_string())))? {
-            Verdict::MayLoseWrites { silent }
-                if silent.iter().any(|name| !switched_off.contains(name)) =>
-            {
+            Verdict::LosslessUnlessPromoted { silent } if asks_about_promotion => {
+                recover::confirm(&summary.domain)?;
+                switched_off = silent;
+            }
+            Verdict::MayLoseWrites { silent } if is_unconfirmed(&silent) => {
                 if !args.switched_off.is_empty() || !io::stdin().is_terminal() {
                     return Err(unconfirmed(&silent, &summary));
                 }
@@ -84,6 +90,11 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
     let mut json = recover::created_json(&created);
     json["old_files"] = json!(old_files);
     json["may_lose_writes"] = json!(verdict != Verdict::Lossless);
+    json["verdict"] = json!(match verdict {
+        Verdict::Lossless => "lossless",
+        Verdict::LosslessUnlessPromoted { .. } => "lossless-unless-promoted",
+        Verdict::MayLoseWrites { .. } => "may-lose-writes",
+    });
     json["members"] = survey.members.iter().map(member_json).collect();
     json["recovered_from"] = recover::to_json(&summary);
     json["journal"] = json!(saved.map(|saved| saved_keys::to_json(saved.summary())));
@@ -115,11 +126,17 @@ fn describe(survey: &Survey, summary: &SourceSummary) -> String {
     text.extend(recover::describe_lost_audit(summary));
     match &survey.verdict {
         Ok(Verdict::Lossless) => {
-            text + "The silent members are no quorum: no acknowledged write is lost, and the old \
-                    group stays fenced.\n"
+            text + "All members have answered: no acknowledged write is lost, and the old group \
+                    stays fenced.\n"
         }
+        Ok(Verdict::LosslessUnlessPromoted { silent }) => format!(
+            "{text}The silent members are no quorum, so the old group stays fenced.\n\
+             No acknowledged write is lost, unless another node was promoted too. Then two groups would serve.\n\
+             Go on only if nobody has promoted another node, and nobody will. Check these above all: {}.\n",
+            printable(&silent.join(", ")),
+        ),
         Ok(Verdict::MayLoseWrites { silent }) => format!(
-            "{text}The silent members are a quorum. They may have later writes, and may still be serving.\n\
+            "{text}The silent members are a quorum. They may have later writes, may still be serving, or may have been promoted.\n\
              The last write on this node is from {}, and log entry {} is known as committed.\n\
              Go on only if these members are switched off: {}. Keep their disks.\n",
             utc(summary.time_ms),
