@@ -36,6 +36,13 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodefenced"
           summary: "{{ $labels.instance }} is fenced, and takes no part in Raft"
           description: "If a standby was promoted, stop this node for good. Otherwise start and open all voters, or run `conclave standby resume`."
+      - alert: ConclaveSecondPromotion
+        expr: max by (job) (conclave_findings{kind="second-promotion"}) > 0
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesecondpromotion"
+          summary: "Two groups of {{ $labels.job }} serve, because both sites have promoted"
+          description: "A key that one group disables still works at the other. Run `conclave doctor`, and give up one group."
       - alert: ConclaveClientsHeld
         expr: max by (job) (conclave_findings{kind="clients-held"}) > 0
         for: 1m

@@ -232,6 +232,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "enlarge the disk, or free space outside the data directory; see docs/guides/full-disks.md",
         ),
         FindingKind::Fenced => failure("nodes", "is fenced", FENCE_ADVICE),
+        FindingKind::SecondPromotion => failure(
+            "nodes",
+            "has found a second group that serves this domain",
+            "keep the group that was promoted later, and keep clients away from the other. Save its keys before you stop it; see docs/guides/lose-a-region.md",
+        ),
         FindingKind::ClientsHeld => failure(
             "nodes",
             "keeps clients out",

@@ -3,12 +3,14 @@
 use conclave_input::time::DAY_MS;
 use conclave_proto::MemberRole;
 use conclave_proto::record::{
-    Admissions, FormerMember, Member, Members, RecoveryPoint, SilentVoter,
+    Admissions, FormerMember, Member, Members, Promotion, RecoveryPoint, SilentVoter,
 };
 use conclave_proto::seal::approval::Action;
 use conclave_proto::seal::{Approval, SignedApproval};
 use conclave_store::{ReadError, RecordId, View, Write, public};
 use prost::Message;
+
+use crate::ids::DomainId;
 
 /// How many removed nodes are kept. The oldest are dropped first. With the longest names, the
 /// record stays below its limit of 64 KiB.
@@ -17,7 +19,10 @@ const FORMER_MAX: usize = 256;
 pub(super) const RECOVERY_APPROVALS_MAX: usize = 64;
 /// How many silent voters are kept: more than a second site has.
 const SILENT_VOTERS_MAX: usize = 4;
-/// How long the members call a silent voter after its removal. Its address may get another owner.
+/// How many voters that promotions have left behind are kept: those of two large groups.
+const LEFT_VOTERS_MAX: usize = 16;
+/// How long the members call a voter after its removal in silence, or after a promotion. Its address
+/// may get another owner.
 const SILENT_VOTER_MS: u64 = 30 * DAY_MS;
 
 /// The record `Members`.
@@ -127,18 +132,61 @@ impl Roster {
 
     /// What the operators have signed in [`Self::recovery`].
     pub fn last_recovery(&self) -> LastRecovery {
-        let first = self.recovery().first().and_then(|it| Approval::decode(&*it.approval).ok());
-        match first {
-            Some(Approval { action: Some(Action::RecoverDomain(recovery)), signed_ms, .. }) => {
-                LastRecovery { time_ms: signed_ms, log_index: recovery.raft_id }
-            }
-            _ => LastRecovery::default(),
-        }
+        self.recovery().first().and_then(parse_recovery).unwrap_or_default()
+    }
+
+    /// The last recovery in another node's `approvals`, unless it is one of this group's recoveries.
+    /// Verifies no signature.
+    pub fn find_foreign_recovery(&self, approvals: &[SignedApproval]) -> Option<LastRecovery> {
+        let theirs = parse_recovery(approvals.first()?)?;
+        self.recovery().iter().all(|own| parse_recovery(own) != Some(theirs)).then_some(theirs)
     }
 
     /// The removed voters that may have been promoted, unless a voter has their name and address.
     pub fn silent_voters(&self, now_ms: u64) -> impl Iterator<Item = &SilentVoter> {
-        self.0.silent_voters.iter().filter(move |silent| {
+        self.still_asked(&self.0.silent_voters, now_ms)
+    }
+
+    /// The voters that this group's promotion has left behind, and that may have been promoted too,
+    /// with a domain id that they can prove. `None` unless the last recovery was a promotion.
+    pub fn left_voters(&self, now_ms: u64) -> Option<(DomainId, Vec<SilentVoter>)> {
+        // A restore by a node of version 0.5 keeps the field.
+        let is_last = |it: &&Promotion| it.raft_id == self.last_recovery().log_index;
+        let promotion = self.0.promotion.as_ref().filter(is_last)?;
+        let domain = DomainId(promotion.domain_id[..].try_into().ok()?);
+        Some((domain, self.still_asked(&promotion.voters, now_ms).cloned().collect()))
+    }
+
+    /// Makes the last recovery a promotion from the group `before`, whose oldest valid id is `domain`.
+    /// The voters that `before` still asks are asked further.
+    pub fn mark_promoted(&mut self, before: &Self, domain: DomainId) {
+        let LastRecovery { time_ms, log_index } = self.last_recovery();
+        let (domain, mut voters) = match before.left_voters(time_ms) {
+            Some((older_domain, voters)) if !voters.is_empty() => (older_domain, voters),
+            _ => (domain, Vec::new()),
+        };
+        voters.extend(before.silent_voters(time_ms).cloned());
+        for Member { name, peer, .. } in before.voters().iter().cloned() {
+            voters.push(SilentVoter { name, peer, removed_ms: time_ms });
+        }
+        voters.retain(|voter| self.voter_named(&voter.name).is_none());
+        // The first field identifies an element of a list, so each name keeps its newest address.
+        let mut unique = Vec::<SilentVoter>::new();
+        for voter in voters {
+            unique.retain(|it| it.name != voter.name);
+            unique.push(voter);
+        }
+        unique.drain(..unique.len().saturating_sub(LEFT_VOTERS_MAX));
+        let domain_id = domain.0.to_vec();
+        self.0.promotion = Some(Promotion { raft_id: log_index, domain_id, voters: unique });
+    }
+
+    fn still_asked<'a>(
+        &'a self,
+        voters: &'a [SilentVoter],
+        now_ms: u64,
+    ) -> impl Iterator<Item = &'a SilentVoter> {
+        voters.iter().filter(move |silent| {
             let is_voter = self.voter_named(&silent.name).is_some_and(|it| it.peer == silent.peer);
             !is_voter && now_ms < silent.removed_ms.saturating_add(SILENT_VOTER_MS)
         })
@@ -229,7 +277,16 @@ impl Roster {
         self.0.former.retain(|name| *name != survivor.name);
         recovery.append(&mut self.0.recovery);
         recovery.truncate(RECOVERY_APPROVALS_MAX);
-        Self(Members { recovery, silent_voters: Vec::new(), ..self.0 })
+        Self(Members { recovery, silent_voters: Vec::new(), promotion: None, ..self.0 })
+    }
+}
+
+fn parse_recovery(signed: &SignedApproval) -> Option<LastRecovery> {
+    match Approval::decode(&*signed.approval).ok()? {
+        Approval { action: Some(Action::RecoverDomain(recovery)), signed_ms, .. } => {
+            Some(LastRecovery { time_ms: signed_ms, log_index: recovery.raft_id })
+        }
+        _ => None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_input::time::DAY_MS;
-use conclave_proto::record::Member;
+use conclave_proto::record::{Member, Members};
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::dealing::NewOperators;
@@ -10,6 +10,7 @@ use conclave_seal::membership::RecoveryCheck;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::{IdentityKey, OperatorKeyRecord, RaftId, RecoveryKind, Roster};
 use conclave_store::WriteOp;
+use prost::Message;
 
 use crate::fixture::{DOMAIN, TestDomain, member};
 
@@ -111,6 +112,55 @@ fn of_two_recoveries_from_the_same_state_the_later_one_goes_on() {
     // A new member replays the log from before the recovery of its own group.
     let next = operators.recover(later.clone(), 300, 3 * DAY_MS);
     assert!(!operators.check_at(301, &later).is_left_behind(next.recovery()));
+}
+
+#[test]
+fn a_promoted_group_asks_its_former_voters_for_a_month_and_a_restored_group_asks_nobody() {
+    let asked = |roster: &Roster, days| -> Vec<String> {
+        let (_, voters) = roster.left_voters(days * DAY_MS).unwrap_or((DOMAIN, Vec::new()));
+        voters.into_iter().map(|voter| voter.name).collect()
+    };
+    let operators = Operators::first();
+    let promote = |before: &Roster, node, raft_id, days, domain| {
+        let survivor = Member { raft_id, ..member(node) };
+        let mut next = before.clone().recovered(survivor, operators.sign(raft_id, days * DAY_MS));
+        next.mark_promoted(before, domain);
+        next
+    };
+    let mut promoted = promote(&first_group(), 3, 100, 1, DOMAIN);
+    assert_eq!(asked(&promoted, 30), ["node-1", "node-2"]);
+    assert!(asked(&promoted, 31).is_empty());
+
+    let restored = operators.recover(promoted.clone(), 200, 2 * DAY_MS);
+    assert!(asked(&restored, 2).is_empty());
+    // An older node restores the record with the field that it does not know.
+    let decode = |roster: &Roster| match roster.to_write().op {
+        WriteOp::Put { blob, .. } => Members::decode(&blob[..]).unwrap(),
+        WriteOp::Delete => unreachable!(),
+    };
+    let kept = Members { promotion: decode(&promoted).promotion, ..decode(&restored) };
+    assert!(asked(&Roster::parse(&kept.encode_to_vec()).unwrap(), 2).is_empty());
+
+    promoted.add_voters(vec![member(2), member(4)]);
+    assert_eq!(asked(&promoted, 2), ["node-1"]);
+    let again = promote(&promoted, 4, 300, 10, operators.next().record.identity.domain());
+    assert_eq!(asked(&again, 10), ["node-1", "node-2", "node-3"]);
+    assert_eq!(again.left_voters(10 * DAY_MS).unwrap().0, DOMAIN, "node-1 has only this id");
+    assert_eq!(asked(&again, 31), ["node-2", "node-3"]);
+}
+
+#[test]
+fn only_a_recovery_outside_the_own_history_is_foreign() {
+    let operators = Operators::first();
+    let common = operators.recover(first_group(), 100, DAY_MS);
+    let earlier = operators.recover(common.clone(), 300, 2 * DAY_MS);
+    let later = operators.recover(common.clone(), 200, 3 * DAY_MS);
+    for (own, other) in [(&earlier, &later), (&later, &earlier)] {
+        assert_eq!(own.find_foreign_recovery(other.recovery()), Some(other.last_recovery()));
+        for known in [own, &common, &first_group()] {
+            assert_eq!(own.find_foreign_recovery(known.recovery()), None);
+        }
+    }
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl DataDir {
 
     /// Where a promotion keeps the files of the member `raft_id`, laid out as a data directory.
     pub(crate) fn old_files(&self, raft_id: u64) -> PathBuf {
-        self.path.join(format!("before-promotion-{raft_id}"))
+        old_files_in(&self.path, raft_id)
     }
 
     /// Moves the domain of the member `raft_id` to [`Self::old_files`], without its disk reserve,
@@ -126,6 +126,20 @@ impl DataDir {
         create_private_dir(&path)?;
         Ok(UnfinishedRecovery { data_dir: self, domain_id, path })
     }
+}
+
+impl DomainDir {
+    /// Whether a promotion has built this directory: only then are the files of its source beside it.
+    pub(crate) fn is_promoted(&self) -> Result<bool, DataDirError> {
+        match (&self.recovered, self.path.parent().and_then(Path::parent)) {
+            (Some(from), Some(data_dir)) => exists(&old_files_in(data_dir, from.source_raft_id)),
+            _ => Ok(false),
+        }
+    }
+}
+
+fn old_files_in(data_dir: &Path, raft_id: u64) -> PathBuf {
+    data_dir.join(format!("before-promotion-{raft_id}"))
 }
 
 impl UnfinishedRecovery<'_> {

@@ -1,6 +1,7 @@
 //! What the records say about fences and recoveries.
 
-use conclave_seal::membership::{Placement, SurvivalGoal};
+use conclave_api::error::{RequestError, unavailable};
+use conclave_seal::membership::{Placement, RecoveryCheck, Roster, SurvivalGoal};
 use conclave_store::ReadError;
 
 use crate::hosted::HostedDomain;
@@ -17,6 +18,23 @@ impl HostedDomain {
             unapplied.map(|write| Placement::from_blob(&write.blob)).chain(self.placement());
         placements.any(|it| it.goal() == Some(SurvivalGoal::Standby))
             && (!self.is_recovery_pending() || self.known_roster().is_err())
+    }
+
+    /// Lets the group `recovered` ask the voters of the group `before`, if this node was promoted.
+    /// A restore may be a trial, and so calls no node of the real cluster.
+    pub(crate) fn mark_if_promoted(
+        &self,
+        before: &Roster,
+        recovered: &mut Roster,
+    ) -> Result<(), RequestError> {
+        if self.dir.is_promoted().map_err(|error| unavailable(error.to_string()))? {
+            let operators = self.operator_key()?;
+            let operators =
+                operators.ok_or_else(|| unavailable("the records have no operators"))?;
+            let check = RecoveryCheck::new(self.domain_id(), self.raft_id(), before, operators);
+            recovered.mark_promoted(before, check.oldest_valid_id());
+        }
+        Ok(())
     }
 
     /// The *recovery time*: when operators last recovered, restored or promoted the domain, as Unix

@@ -268,7 +268,8 @@ async fn become_sole_member(
     let recovery = sign_recovery(hosted, shares)?;
     // The recovered records may not know that a join token was used, so all earlier approvals end.
     let theft_ms = hosted.replica.own_clock_ms();
-    let mut roster = before.recovered(member, recovery);
+    let mut roster = before.clone().recovered(member, recovery);
+    hosted.mark_if_promoted(&before, &mut roster)?;
     roster.set_theft_ms(theft_ms);
     roster.set_recovery_point(extras.point);
     writes.push(roster.to_write());

@@ -119,6 +119,11 @@ impl Credentials {
         *self.identity.write() = Some(identity);
     }
 
+    /// A copy of the identity key, while this node is open.
+    pub(crate) fn identity_key(&self) -> Option<IdentityKey> {
+        self.identity.read().as_ref().map(IdentityKey::duplicate)
+    }
+
     pub(crate) fn wipe_keys(&self) {
         *self.identity.write() = None;
         *self.roots_mut() = HeldRoots::default();
@@ -231,7 +236,7 @@ impl Credentials {
         };
         // Only an open node can judge a proof.
         let is_open = !self.roots().is_empty();
-        if is_open && !proof.claims_sealed() && !self.accepts(&proof) {
+        if is_open && proof.claims_root_key() && !self.accepts(&proof) {
             self.record_false_proof(stream);
         }
         Ok((proof, open.cancelled_owned()))
@@ -291,6 +296,10 @@ impl PeerProof {
 
     /// Whether the sender sent the empty proof of a sealed node.
     pub(crate) fn claims_sealed(&self) -> bool {
-        self.domain_proof.is_empty() && self.frame.iter().all(|byte| *byte == 0)
+        self.domain_proof.is_empty() && !self.claims_root_key()
+    }
+
+    fn claims_root_key(&self) -> bool {
+        self.frame.iter().any(|byte| *byte != 0)
     }
 }

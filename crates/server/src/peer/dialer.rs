@@ -82,6 +82,18 @@ impl Dialer {
         Self { credentials: Arc::new(credentials), ..self.clone() }
     }
 
+    /// Returns a dialer for the nodes of another group, which would count a proof of this group's root
+    /// key as false. They have no record of a certificate that this group has renewed, and accept it
+    /// only with a proof of the identity key.
+    pub(crate) fn without_root(&self) -> Self {
+        let credentials = Credentials::new(self.credentials.name().to_owned());
+        let needs_proof = self.certificates.active().material.identity().is_from_issuing_ca();
+        if needs_proof && let Some(identity) = self.credentials.identity_key() {
+            credentials.set_identity_key(identity);
+        }
+        Self { credentials: Arc::new(credentials), ..self.clone() }
+    }
+
     /// Returns a dialer that also reaches nodes outside the allowed regions. Use the dialer only to
     /// ask for public facts.
     pub(crate) fn any_region(&self) -> Self {

@@ -47,6 +47,7 @@ use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
 use crate::node::domain_host::DomainHost;
 use crate::standby::fence::start_fence;
+use crate::standby::second_promotion::watch_former_members;
 use crate::tasks::Tasks;
 use crate::unseal::open::run_opener;
 
@@ -78,6 +79,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
         compare_own_record(&host.node, &host.hosted);
     });
     tasks.keep_running("home leader", both(), keep_leader_at_home);
+    tasks.keep_running("former members", both(), watch_former_members);
     tasks.keep_running("backup", both(), run_backup_job);
     tasks.keep_running("key journal", both(), run_key_journal);
     tasks.keep_running("journal repository", both(), check_repository);

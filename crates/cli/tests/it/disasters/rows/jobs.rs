@@ -111,6 +111,7 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
                 "check of the start files",
                 "disk space",
                 "drills",
+                "former members",
                 "health service",
                 "joining",
                 "key catalog",
