@@ -22,6 +22,7 @@ use conclave_proto::v1::{
     AddNodesRequest, DrainNodeRequest, ExcludeNodeRequest, NodeStatus, RemoveNodeRequest,
     SealedCause, SetNodeLocationRequest, StatusRequest,
 };
+use conclave_seal::membership::SurvivalGoal;
 use conclave_seal::{DomainId, JoinToken, approval};
 use futures::{StreamExt, stream::FuturesUnordered};
 use serde_json::{Value, json};
@@ -191,6 +192,13 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
     }
 }
 
+/// `None` unless a node answers at once.
+async fn has_goal_standby(client: &Client) -> Option<bool> {
+    let status = client.status(StatusRequest { local_only: true });
+    let status = tokio::time::timeout(Duration::from_secs(2), status).await.ok()?.ok()?;
+    Some(status.value.placement.is_some_and(|it| it.survive == SurvivalGoal::Standby.as_str()))
+}
+
 async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
@@ -211,8 +219,13 @@ async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError>
                 accept_audit_loss,
             };
             let reply = app.wait("removing", client.remove_node(request)).await?;
-            app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
-                writeln!(out, "{name} is removed; stop it and wipe its data directory")
+            let warning = has_goal_standby(&client).await.unwrap_or(force).then(|| format!(
+                "If {name} has missed its removal, its disk can still be promoted, and no fence would then stop the other nodes. Never promote it."
+            ));
+            let json = json!({ "name": name.as_ref(), "warning": warning });
+            app.show(&with_meta(json, &reply), |out| {
+                writeln!(out, "{name} is removed; stop it and wipe its data directory")?;
+                warning.iter().try_for_each(|warning| writeln!(out, "{warning}"))
             })
         }
         MemberCommand::Exclude { name } => {

@@ -149,7 +149,9 @@ pub enum RecoverError {
     )]
     NoStandbyGoal,
     /// The disk is not of a voter with the name in the certificate.
-    #[error("this disk is not of a voter named {0}; promote another standby")]
+    #[error(
+        "this disk is not of a voter named {0}; promote another standby. If there is none, or it names {0} for its newer log, use `conclave recover begin` with this disk"
+    )]
     NotAVoter(String),
     /// The node needs no promotion.
     #[error("{0} is the only member already; start and unseal the node")]

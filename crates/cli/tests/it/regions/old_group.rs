@@ -119,7 +119,8 @@ fn revoked_nodes_get_only_the_approvals_of_the_recovery_and_stop() {
 #[ignore = "long: a further fault"]
 fn the_old_group_stops_although_each_site_has_removed_and_revoked_the_other() {
     let mut cluster = start_without_standby();
-    run(&mut cluster.command("node remove n3 --force", &[]));
+    let removed = run(cluster.cli().args(["node", "remove", "n3", "--force"]));
+    assert!(String::from_utf8(removed).unwrap().contains("no fence would then stop"));
     revoke(&cluster, "n3");
 
     let with_route = promote_behind_a_cut(&mut cluster);
