@@ -53,7 +53,8 @@ use crate::recovery::target::{RecoveryOptions, Target};
 pub struct Promotion {
     target: Target,
     dir: DataDir,
-    locked_at: Instant,
+    /// When the standby was locked, or the operators last confirmed that members are switched off.
+    quiet_since: Instant,
     /// The Raft id of the domain in the data directory. An earlier run has made the id differ from
     /// the Raft id of the source.
     present_id: u64,
@@ -88,7 +89,7 @@ impl Promotion {
         let target = Target::load(config, options)?;
         let path = target.config.data_dir.clone();
         check_owner(&path)?;
-        let (dir, locked_at) = (DataDir::open(&path)?, Instant::now());
+        let (dir, quiet_since) = (DataDir::open(&path)?, Instant::now());
         let present = dir.settle_promotion()?.ok_or(RecoverError::NoDomain(path))?;
         let present_id = present.raft_id;
         let (locked, contents) =
@@ -117,7 +118,7 @@ impl Promotion {
         target.check(&summary)?;
         let opened = locked.authenticate(contents, operator_shares)?;
         target.check_rules(&opened)?;
-        Ok(Self { target, dir, locked_at, present_id, opened, others })
+        Ok(Self { target, dir, quiet_since, present_id, opened, others })
     }
 
     /// The contents of the standby's disk.
@@ -146,6 +147,12 @@ impl Promotion {
         self.dir.old_files(self.summary().raft_id)
     }
 
+    /// Makes the next survey wait again. Members that were switched off a moment ago may have just
+    /// reported their quorum to a fenced member, which would then lift its fence after the survey.
+    pub fn restart_quiet_period(&mut self) {
+        self.quiet_since = Instant::now();
+    }
+
     /// Asks every other member, once the standby has been stopped for [`QUIET_PERIOD`].
     ///
     /// # Errors
@@ -168,7 +175,7 @@ impl Promotion {
             raft_id,
             recoveries: RecoveryCheck::new(domain, raft_id, &roster(contents)?, operators),
         };
-        tokio::time::sleep_until(self.locked_at + QUIET_PERIOD).await;
+        tokio::time::sleep_until(self.quiet_since + QUIET_PERIOD).await;
         // A slow name server must not make a living member silent.
         let lookups = join_all(self.others.iter().map(|member| look_up_peer(&member.peer))).await;
         let lookup_errors =

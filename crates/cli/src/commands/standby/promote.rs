@@ -80,6 +80,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
                     return Err(unconfirmed(&silent, &summary));
                 }
                 recover::confirm(&summary.domain)?;
+                promotion.restart_quiet_period();
                 switched_off = silent;
             }
             verdict => break (survey, verdict),
