@@ -5,8 +5,6 @@
 //! `replica::fence` polls the members. The server says whether the domain needs a fence.
 //! [`verdict`] decides whether the fences allow a promotion.
 
-#[cfg(test)]
-mod model_tests;
 mod rules;
 pub mod verdict;
 

@@ -4,5 +4,6 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod early_commit;
+mod fence;
 mod rekey;
 mod search;
