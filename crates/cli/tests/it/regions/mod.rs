@@ -5,5 +5,6 @@ mod evidence;
 mod fence;
 mod old_group;
 mod placement;
+mod two_groups;
 
 use crate::harness::regions::start;
