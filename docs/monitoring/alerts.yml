@@ -362,6 +362,14 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaverecordunreadable"
           summary: "{{ $labels.instance }} cannot read a record"
           description: "Check the disk of its cache, and restart the node."
+      - alert: ConclaveRootKeyMissing
+        expr: conclave_findings{kind="root-key-missing"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaverootkeymissing"
+          summary: "{{ $labels.instance }} lacks one of the two root keys of a pending rekey"
+          description: "`conclave doctor` says which shares the node needs."
       - alert: ConclaveJobFailing
         expr: conclave_findings{kind=~"task-failed|job-failing"} > 0
         for: 5m

@@ -3,9 +3,9 @@
 use crate::v1::FindingKind;
 
 impl FindingKind {
-    /// All kinds that this version knows. Their numbers may have gaps, but fit in a byte.
+    /// All kinds that this version knows. The numbers have no gaps.
     pub fn all() -> impl Iterator<Item = Self> {
-        (1..=u8::MAX.into()).filter_map(|number: i32| Self::try_from(number).ok())
+        (1..).map_while(|number| Self::try_from(number).ok())
     }
 
     /// The name in metrics and in the report of `conclave doctor`, such as `task-failed`.

@@ -242,9 +242,8 @@ impl Impostor {
             "GetNodeInfo" | "Describe" | "Join" | "InstallSnapshot" | "WatchLeader"
             | "ReadIndex" | "AddLearner" | "ChangeMembers" | "FetchChainEntries"
             | "GetPeerPosition" | "GetCheckpoint" | "StoreShare" | "TransferLeadership"
-            | "Drain" | "GetSegmentStart" | "CheckHistory" | "FetchIssuerKeys" | "CheckArchive" => {
-                Vec::new()
-            }
+            | "Drain" | "GetSegmentStart" | "CheckHistory" | "FetchIssuerKeys" | "CheckArchive"
+            | "RemoveSender" => Vec::new(),
             "PollFence" => peer::PollFenceRequest { confirm_quorum: true }.encode_to_vec(),
             new => panic!("say what an impostor sends to the new method {new}"),
         }
