@@ -143,6 +143,11 @@ impl NodeSeal {
         true
     }
 
+    /// Forgets the root keys that the caller has refused or wiped, so that the node can get them again.
+    pub fn forget_roots(&mut self, is_gone: impl Fn(EpochNumber) -> bool) {
+        self.secrets.opened.retain(|number| !is_gone(*number));
+    }
+
     /// Tries again to reconstruct a root key from the shares in memory.
     pub fn reopen(&mut self) -> Vec<SealEffect> {
         self.advance()

@@ -105,7 +105,7 @@ impl HostedDomain {
     /// Installs a root key after the seal has accepted the key. The node can then prove to be open,
     /// and takes part in Raft.
     pub(crate) fn install_root(&self, epoch: EpochNumber, root: Key) {
-        let seal = self.seal();
+        let mut seal = self.seal();
         if !seal.has_root(epoch)
             || self.unseal_disabled.is_some()
             || epoch < rules::trusted_epoch_min(&*seal)
@@ -116,14 +116,36 @@ impl HostedDomain {
             // Without a share of this epoch, only another root key can authenticate the disk.
             match seal.stored_share(epoch) {
                 Some(_) => self.replica.stop_with_reason(reason),
-                None => self.set_obstacle(
-                    SealedCause::UntrustedDisk,
-                    "cannot authenticate the disk of this node; replace the node, or begin its recovery again",
-                ),
+                None => {
+                    seal.forget_roots(|root| root == epoch);
+                    self.set_obstacle(
+                        SealedCause::UntrustedDisk,
+                        "cannot authenticate the disk of this node; replace the node, or begin its recovery again",
+                    );
+                }
             }
             return;
         }
         self.use_root(&seal, epoch, root);
+    }
+
+    /// Installs a root key of which this node has no share, once the genuine root key `checked` has
+    /// authenticated the disk. Otherwise acts like [`Self::install_root`].
+    pub(crate) fn install_root_after(
+        &self,
+        checked: Option<EpochNumber>,
+        epoch: EpochNumber,
+        root: Key,
+    ) {
+        let seal = self.seal();
+        let is_checked = checked.is_some_and(|checked| {
+            seal.has_share(checked) && self.credentials.roots().contains(checked)
+        });
+        if is_checked && !seal.has_share(epoch) && seal.has_root(epoch) {
+            return self.use_root(&seal, epoch, root);
+        }
+        drop(seal);
+        self.install_root(epoch, root);
     }
 
     /// Takes part in Raft with a root key. The disk must be authenticated.

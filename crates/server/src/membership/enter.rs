@@ -131,6 +131,7 @@ pub(crate) async fn enter_as_learner(
             if node.credentials.roots().holds(root.0, &root.1) {
                 return Ok(());
             }
+            hosted.seal().forget_roots(|_| true);
             node.credentials.wipe_keys();
             if open_with(&hosted, &root) && hosted.holds_root() {
                 return Ok(());

@@ -87,6 +87,7 @@ pub(crate) async fn recover_with_shares(
     warn!(epoch = %number, "opening with operator shares alone");
     // Start with the newest root key, whose share authenticates the disk. Older root keys may have
     // leaked.
+    let mut newest_genuine = None;
     for (epoch, root) in roots.into_iter().rev() {
         // Any attacker can encrypt a root key to the operators and plant the key on a stopped
         // node's disk. So require evidence from the identity key, which derives from the operator
@@ -101,7 +102,10 @@ pub(crate) async fn recover_with_shares(
         submitted.check_not_sealed_since(node)?;
         if is_genuine && seal.adopt_root(epoch, &root) {
             drop(seal);
-            hosted.install_root(epoch, root);
+            // A new member has no share of the complete root key, but needs the key to reach a
+            // member that has missed the pending one.
+            hosted.install_root_after(newest_genuine, epoch, root);
+            newest_genuine.get_or_insert(epoch);
         }
     }
     if !hosted.holds_root() && has_other_id {

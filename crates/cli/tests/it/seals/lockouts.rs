@@ -120,6 +120,22 @@ fn a_majority_with_a_missing_and_a_new_member_opens() {
 
 #[test]
 #[ignore = "long: processor time"]
+fn a_majority_of_new_members_and_a_missing_one_opens_with_operator_recover() {
+    let mut cluster = Cluster::start(3);
+    lose_n3(&mut cluster);
+    ["n4", "n5"].iter().for_each(|id| cluster.add_spare_node(id));
+    run(&mut cluster.add_command(&["n4", "n5"]));
+    let majority = ["n4", "n5", "n3"];
+    restart(&mut cluster, &["n1", "n2", "n4", "n5"], &majority);
+    for id in majority {
+        cluster.set_endpoints(&[id]);
+        run(&mut cluster.command("operator recover", &[1, 2, 3]));
+    }
+    majority.iter().for_each(|id| cluster.wait_state(id, "open"));
+}
+
+#[test]
+#[ignore = "long: processor time"]
 fn a_rekey_waits_for_a_member_that_has_only_a_share_of_the_pending_one() {
     let mut cluster = Cluster::start(3);
     lose_n3(&mut cluster);

@@ -63,6 +63,12 @@ impl Rekeying {
             if self.bounds.has_wraps && nodes.len() == majority {
                 check_escrow(stopped, nodes)?;
             }
+            if needs.is_some()
+                && nodes.len() == majority
+                && nodes.and(stopped.with_share()) == nodes
+            {
+                check_recovery(stopped, nodes)?;
+            }
         }
         Ok(())
     }
@@ -201,5 +207,28 @@ fn check_lost_hsm_key(stopped: &State, nodes: Set) -> Result<(), String> {
     match restart(stopped.clone(), nodes, Set(0).with(pending.number)).serving() == nodes {
         true => Ok(()),
         false => Err(format!("{nodes:?} do not open if the first has lost the pending key")),
+    }
+}
+
+/// Any majority opens once the operators have run `operator recover` at each sealed node, as `doctor`
+/// advises. The command yields the root keys of the node's records and of its newest plan.
+fn check_recovery(stopped: &State, nodes: Set) -> Result<(), String> {
+    let mut state = restart(stopped.clone(), nodes, Set(0));
+    for id in nodes.iter() {
+        let node = *state.node(id);
+        let active = node.records.epochs.active().map(|rekey| rekey.number);
+        let planned = rules::newer_plan(&node).map(|number| number.0 as u8);
+        let roots = active.chain(planned).fold(Set(0), Set::with);
+        let roots = roots.filter(|root| state.kept_sets.has(state.plan(root).operators.set));
+        // The newest root key with a share file authenticates the disk, and older ones follow it.
+        let checked = roots.and(node.files).iter().next_back();
+        if node.serves_with.is_none() && checked.is_some() {
+            state.node_mut(id).add_roots(roots.filter(|root| Some(root) <= checked));
+            state = restart(state, nodes, Set(0));
+        }
+    }
+    match state.serving() == nodes {
+        true => Ok(()),
+        false => Err(format!("{nodes:?} do not open with `operator recover`")),
     }
 }

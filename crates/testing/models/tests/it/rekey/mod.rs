@@ -89,7 +89,7 @@ fn nobody_is_locked_out_of_five_voters_with_hsms() {
 #[test]
 fn nobody_is_locked_out_of_five_voters_with_operators() {
     let five = Bounds { voters: 5, crashes: 2, ..OPERATORS };
-    assert_holds(Bounds { rekeys: 1, ..five }, five);
+    assert_holds(Bounds { rekeys: 1, ..five }, Bounds { rekeys: 3, ..five });
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn the_search_finds_each_planted_bug() {
     for (bug, bounds, violation) in [
         (Bug::EndedRootKept, one_rekey(OPERATORS), "serves with an ended root key"),
         (Bug::OtherSharesDismissed, one_rekey(OPERATORS), "have destroyed the valid shares"),
-        (Bug::StrandedMemberIgnored, Bounds { slow_nodes: 1, ..HSMS }, "does not open"),
+        (Bug::StrandedMemberIgnored, Bounds { slow_nodes: 1, ..HSMS }, "not open"),
         (Bug::LastShareDeleted, OLD_DEALERS, "has deleted its last share"),
         (Bug::CompleteRootNotWrapped, one_rekey(HSMS), "have no root key in common"),
         (Bug::UnheldRootDemanded, one_rekey(HSMS), "have no root key in common"),
