@@ -76,6 +76,16 @@ impl MembersApi {
         &self,
         request: &Request<T>,
     ) -> Result<(Arc<Node>, Arc<HostedDomain>, String), Status> {
+        self.check_call(request, false)
+    }
+
+    /// With `has_escrowed_share`, the caller may have the name of a removed node. This node may have
+    /// missed that the name was given to a new member, which proves itself with its share.
+    fn check_call<T>(
+        &self,
+        request: &Request<T>,
+        has_escrowed_share: bool,
+    ) -> Result<(Arc<Node>, Arc<HostedDomain>, String), Status> {
         let node = self.node()?;
         let hosted = node.require_hosted()?;
         DomainIdentity::new(node.cluster.as_ref(), hosted.domain_id().0)
@@ -84,7 +94,8 @@ impl MembersApi {
         request.extensions().get::<PeerCaller>().map_or(Ok(()), PeerCaller::check)?;
         let caller = connection_of(request)?.identity.name().to_owned();
         // Refuse only removed nodes: after an absence, this node may not know the newest members.
-        if hosted.has_removed(&caller).map_err(RequestError::from)?
+        if !has_escrowed_share
+            && hosted.has_removed(&caller).map_err(RequestError::from)?
             && !hosted.is_member_or_admitted(&caller).map_err(RequestError::from)?
         {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
@@ -231,7 +242,8 @@ impl Members for MembersApi {
         &self,
         request: Request<ShareChallengeRequest>,
     ) -> Result<Response<ShareChallengeResponse>, Status> {
-        let (_, hosted, caller) = self.check_target_and_caller(&request)?;
+        let (_, hosted, caller) =
+            self.check_call(&request, request.get_ref().has_escrowed_share)?;
         Ok(Response::new(issue_challenge(&hosted, &caller, request.get_ref())?))
     }
 
@@ -239,7 +251,8 @@ impl Members for MembersApi {
         &self,
         request: Request<ReleaseShareRequest>,
     ) -> Result<Response<ReleaseShareResponse>, Status> {
-        let (node, hosted, caller) = self.check_target_and_caller(&request)?;
+        let has_escrowed_share = request.get_ref().escrowed_share.is_some();
+        let (node, hosted, caller) = self.check_call(&request, has_escrowed_share)?;
         Ok(Response::new(release_own_share(&node, &hosted, &caller, request.get_ref()).await?))
     }
 

@@ -136,6 +136,24 @@ fn a_majority_of_new_members_and_a_missing_one_opens_with_operator_recover() {
 
 #[test]
 #[ignore = "long: processor time"]
+fn a_missing_member_helps_a_new_member_that_has_a_former_name() {
+    let mut cluster = Cluster::start(4);
+    run(&mut cluster.command("node remove n4 --accept-audit-loss", &[]));
+    cluster.wait_same_audit("n3", "n1");
+    cluster.kill("n4");
+    fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
+    restart(&mut cluster, &["n3"], &["n3"]);
+    cluster.unseal("n3");
+    lose_n3(&mut cluster);
+    cluster.restart("n4");
+    run(&mut cluster.add_command(&["n4"]));
+
+    restart(&mut cluster, &["n1", "n2", "n4"], &["n1", "n3", "n4"]);
+    cluster.unseal_all(&["n1", "n3", "n4"]);
+}
+
+#[test]
+#[ignore = "long: processor time"]
 fn a_rekey_waits_for_a_member_that_has_only_a_share_of_the_pending_one() {
     let mut cluster = Cluster::start(3);
     lose_n3(&mut cluster);
