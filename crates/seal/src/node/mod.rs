@@ -98,6 +98,8 @@ pub struct NodeSeal {
     epochs: Option<ShareEpochs>,
     operator: Option<OperatorKeyRecord>,
     voters: BTreeSet<RaftId>,
+    /// The last reserved epoch number, or 0.
+    last_dealt: EpochNumber,
     /// The operator shares entered so far.
     pool: OperatorSharePool,
     /// Whether an operator has sealed the node. The HSM is not used until operators unseal the
@@ -177,6 +179,7 @@ impl NodeSeal {
             epochs: None,
             operator: None,
             voters: BTreeSet::new(),
+            last_dealt: EpochNumber(0),
             pool: OperatorSharePool::default(),
             operator_sealed: false,
             secrets: Secrets::default(),

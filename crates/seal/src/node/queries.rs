@@ -155,21 +155,35 @@ impl NodeSeal {
         self.epochs.as_ref().map(|epochs| epochs.newest().number)
     }
 
-    /// Whether the HSM key of `epoch` is no longer needed. The key of an uncommitted dealing may
+    /// The last reserved epoch number in the applied records.
+    pub fn last_dealt(&self) -> EpochNumber {
+        self.last_dealt
+    }
+
+    /// Whether the HSM key of `epoch` is no longer needed. The key of the reserved dealing may
     /// still be about to wrap a share.
     pub fn is_hsm_key_unused(&self, epoch: EpochNumber) -> bool {
         match self.shares.get(&epoch) {
             Some(stored) => stored.share.wrap != WrappingKey::Pkcs11,
             None => self.epochs.as_ref().is_some_and(|epochs| {
                 let newest = epochs.newest();
-                epoch < newest.number || epoch == newest.number && newest.holder(self.me).is_none()
+                match epoch == newest.number {
+                    true => newest.holder(self.me).is_none(),
+                    false => epoch < newest.number.max(self.last_dealt),
+                }
             }),
         }
     }
 
+    /// The newest share, unless its root key has ended.
+    fn newest_usable_share(&self) -> Option<&StoredShare> {
+        let (number, stored) = self.shares.last_key_value()?;
+        (!self.has_ended(*number)).then_some(stored)
+    }
+
     /// What the node waits for, as far as its shares tell. [`Self::wait_reason`] has the text.
     pub fn sealed_cause(&self) -> SealedCause {
-        match (self.state(), self.shares.values().next_back()) {
+        match (self.state(), self.newest_usable_share()) {
             (SealState::Open, _) => SealedCause::Opening,
             (SealState::ShareReady, _) => SealedCause::NeedsNodeShares,
             (SealState::Sealed, None) => SealedCause::NoShare,
@@ -214,7 +228,7 @@ impl NodeSeal {
     pub fn wait_reason(&self) -> String {
         let missing = self.shares.keys().rev().filter_map(|it| self.describe_missing_root(*it));
         let missing = missing.collect::<Vec<_>>().join(", ");
-        match (self.state(), self.shares.values().next_back()) {
+        match (self.state(), self.newest_usable_share()) {
             (SealState::Open | SealState::ShareReady, _) => missing,
             (SealState::Sealed, None) => match &self.epochs {
                 None => "waiting for the domain's records".to_owned(),

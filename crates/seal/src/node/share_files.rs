@@ -123,6 +123,7 @@ impl NodeSeal {
     /// Deletes the shares of plans that can no longer be committed. A compromised member may have
     /// dealt the plans.
     pub fn drop_abandoned_shares(&mut self, state: &DealingState) -> Vec<SealEffect> {
+        self.last_dealt = state.last_dealt;
         let abandoned = self.share_files().filter(|file| rules::is_abandoned(state, file));
         let abandoned: BTreeSet<EpochNumber> = abandoned.map(|file| file.number).collect();
         self.secrets.wipe_epochs(|number| abandoned.contains(number));

@@ -4,12 +4,14 @@ use conclave_crypto::Key;
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_proto::peer::EscrowedShareOffer;
 use conclave_proto::record::PendingWraps;
+use conclave_proto::v1::SealedCause;
 use conclave_seal::dealing::{self, DealingError, DealingParams};
 use conclave_seal::exchange::{Participants, ReleaseError, ShareReleaser, request_share};
 use conclave_seal::pending_wraps::{offer_to, open_offer, unwrap_complete_root};
 use conclave_seal::proof::HeldRoots;
 use conclave_seal::{
-    Dealing, EpochNumber, RaftId, SealEffect, SealKind, SealState, ShareEpoch, delivery,
+    Dealing, DealingState, EpochNumber, RaftId, SealEffect, SealKind, SealState, ShareEpoch,
+    delivery,
 };
 
 use crate::fixture::{DOMAIN, TestDomain, dealing_inputs, enrolment, name, recipients, store};
@@ -150,6 +152,34 @@ fn a_node_closes_when_its_only_root_key_ends() {
     assert!(closes, "{effects:?}");
     assert!(!node.adopt_root(FIRST, domain.init.keyring.root()));
     assert_eq!(node.state(), SealState::Sealed);
+}
+
+#[test]
+fn the_hsm_key_of_a_dealing_is_unused_once_a_later_number_is_reserved() {
+    let domain = TestDomain::new(3, 1, 1);
+    let mut node = domain.node(1);
+    let mut is_unused_at = |last_dealt| {
+        let last_dealt = EpochNumber(last_dealt);
+        node.drop_abandoned_shares(&DealingState {
+            epochs: domain.epochs(),
+            last_dealt,
+            log_index: 9,
+        });
+        node.is_hsm_key_unused(SECOND)
+    };
+    assert_eq!([1, 2, 3].map(&mut is_unused_at), [false, false, true]);
+}
+
+/// A dealer of version 0.5 may commit without such a member.
+#[test]
+fn a_member_whose_only_share_has_ended_keeps_the_file_and_asks_for_a_replacement() {
+    let domain = TestDomain::new(3, 1, 1);
+    let mut node = domain.node(1);
+    let mut epochs = domain.epochs();
+    epochs.complete.number = SECOND;
+    assert!(node.on_epochs_changed(epochs).is_empty());
+    assert_eq!(node.sealed_cause(), SealedCause::NoShare);
+    assert_eq!(node.wait_reason(), "lacks its share of root key 2: replace the node");
 }
 
 #[test]

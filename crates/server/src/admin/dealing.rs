@@ -394,7 +394,7 @@ fn explain_refused_commit(error: &DealingError, members: &Roster) -> RequestErro
         _ => None,
     };
     match stranded.map(|member| &member.name) {
-        Some(name) => unavailable(format!(
+        Some(name) => precondition(format!(
             "{name} has not stored its share of the new root key, and could never open again without it. Start and unseal {name}, or remove it first. If it is a new member, you can also end the pending rotation that `conclave status` shows, with `conclave node exclude`"
         )),
         None => unavailable(error.to_string()),

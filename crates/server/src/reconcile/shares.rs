@@ -128,7 +128,8 @@ pub(super) async fn reconcile_hsm(DomainHost { node, hosted }: DomainHost) {
         };
         node.findings.set(FindingKind::JobFailing, "change of the seal", failure);
         let stored_epochs = hosted.seal().stored_epochs();
-        let epochs = Some((stored_epochs, hosted.seal().newest_epoch()));
+        let last_dealt = hosted.seal().last_dealt();
+        let epochs = Some((stored_epochs, last_dealt, hosted.seal().newest_epoch()));
         if epochs != epochs_at_last_cleanup && destroy_unused_hsm_keys(&hosted).await {
             epochs_at_last_cleanup.clone_from(&epochs);
         }
