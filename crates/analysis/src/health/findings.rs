@@ -177,7 +177,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::RootKeyMissing => warning(
             "nodes",
             "lacks one of two root keys",
-            "if it needs operator shares, run `conclave operator unseal` at this node with that generation. If it needs node shares, start and unseal the other nodes, or run `conclave operator recover` at this node with the newest operator shares",
+            "if it needs operator shares, run `conclave operator unseal` at this node with that generation, and with the previous domain id if it refuses the new one. If it needs node shares, start and unseal the other nodes, or run `conclave operator recover` at this node with the newest operator shares",
         ),
         FindingKind::AuditHistoryPartial => warning(
             "nodes",
@@ -235,7 +235,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::SecondPromotion => failure(
             "nodes",
             "has found a second group that serves this domain",
-            "keep the group that was promoted later, and keep clients away from the other. Save its keys before you stop it; see docs/guides/lose-a-region.md",
+            "if the other group is only a trial restore, stop it. Otherwise keep the group that was promoted later, and keep clients away from the other. Save its keys before you stop it; see docs/guides/lose-a-region.md",
         ),
         FindingKind::ClientsHeld => failure(
             "nodes",
