@@ -91,7 +91,7 @@ pub enum Verdict {
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum Obstacle {
     #[error(
-        "{0} is already promoted. Empty the data directory of this node, and run `conclave node add` at {0}"
+        "{0} is already promoted. Keep this disk until `conclave standby lost-changes` shows nothing that you still need; then empty it, and run `conclave node add` at {0}"
     )]
     Promoted(String),
     #[error("{0} has a quorum, so the domain still serves. Start and unseal this node again")]

@@ -12,7 +12,7 @@ pub(crate) const NO_QUORUM: &str =
 pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node list` at another node agrees, stop this node and empty its data directory";
 
 /// The status of a node from the old group after a recovery.
-pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another node after a loss of quorum; if `conclave status` there agrees, stop this node and empty its data directory";
+pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another node after a loss of quorum; if `conclave status` there agrees, stop this node, and keep its disk for `conclave standby lost-changes` before you empty its data directory";
 
 /// The status of a member that got no share of the newest root key.
 pub(crate) const EXCLUDED: &str = "excluded from the newest root key; `conclave node replace` brings it back with an empty data directory";
