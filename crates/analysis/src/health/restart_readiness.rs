@@ -20,6 +20,9 @@ pub fn summary(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
     let failed = shares.filter(|it| it.state() == NodeShareState::HsmFailed && has_kms(&it.node));
     let failed: Vec<_> = failed.map(|share| share.node.as_str()).collect();
     let mut text = describe_ways(readiness, nodes);
+    if let Some(needs) = describe_needed_nodes(readiness) {
+        text = format!("{text}; but {needs}");
+    }
     if !failed.is_empty() {
         text = format!("the KMS of {} FAILS; {text}", failed.join(", "));
     }

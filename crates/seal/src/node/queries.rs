@@ -14,7 +14,7 @@ use conclave_proto::v1::SealedCause;
 use super::{NodeSeal, SealState};
 use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
 use crate::operator::OperatorKeyRecord;
-use crate::rules::{self, Custody};
+use crate::rules::{self, Custody, ShareFacts};
 use crate::shares::epoch::ShareEpoch;
 use crate::shares::seal_kind::{SealId, SealKind};
 use crate::shares::stored::StoredShare;
@@ -175,6 +175,10 @@ impl NodeSeal {
         }
     }
 
+    fn needs_operators(&self, file: &ShareFacts) -> bool {
+        !file.is_automatic && !file.is_unwrapped && !self.has_ended(file.number)
+    }
+
     /// The newest share, unless its root key has ended.
     fn newest_usable_share(&self) -> Option<&StoredShare> {
         let (number, stored) = self.shares.last_key_value()?;
@@ -185,6 +189,12 @@ impl NodeSeal {
     pub fn sealed_cause(&self) -> SealedCause {
         match (self.state(), self.newest_usable_share()) {
             (SealState::Open, _) => SealedCause::Opening,
+            // The other nodes may have only the root key of the share that is still wrapped.
+            (SealState::ShareReady, _)
+                if self.share_files().any(|file| self.needs_operators(&file)) =>
+            {
+                SealedCause::NeedsOperatorShares
+            }
             (SealState::ShareReady, _) => SealedCause::NeedsNodeShares,
             (SealState::Sealed, None) => SealedCause::NoShare,
             (SealState::Sealed, Some(stored)) => {

@@ -147,7 +147,7 @@ pub enum PoolError {
     OtherDomain,
     /// The share was replaced, or is newer than the node's records.
     #[error(
-        "this operator share is of generation {given}, the domain is at {wanted}; use the shares of generation {wanted}"
+        "this operator share is of generation {given}, and this node knows generation {wanted}; use the shares of generation {wanted} for this node, and destroy no later set"
     )]
     OtherGeneration { given: OperatorGeneration, wanted: OperatorGeneration },
     #[error(

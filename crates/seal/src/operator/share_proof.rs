@@ -65,7 +65,7 @@ pub enum ShareProofError {
     #[error("the request contains no share proof of this principal; run `conclave operator prove`")]
     Malformed,
     #[error(
-        "this is not a current operator share of this domain: the share belongs to another domain, or was replaced; use the share from the last `conclave operator deal`"
+        "this is not a current operator share of this domain: the share belongs to another domain, was replaced, or comes from a `conclave operator deal` that has not committed"
     )]
     Signature,
     #[error(

@@ -29,7 +29,11 @@ pub(super) async fn run(app: &App, share_files: &[PathBuf]) -> Result<(), CliErr
         let reply =
             app.wait("proving", client.prove_share(ProveShareRequest { proof: Some(proof) })).await;
         if let Some(file) = file.filter(|_| reply.is_err()) {
-            app.print_warning(&format!("{} is not proved", file.display()));
+            app.print_warning(&format!(
+                "{} is not proved. It is of generation {}: keep it until the proof of another share says that no node needs that generation",
+                file.display(),
+                share.generation
+            ));
         }
         proved.push(reply?.value);
     }
@@ -61,7 +65,7 @@ fn describe_other_sets(proof: &ProveShareResponse) -> Option<String> {
             "Generation {generation} is valid, but keep the earlier shares: a node still needs them. See `conclave status`."
         ),
         obsolete => format!(
-            "Generation {generation} is valid. No node needs another set of generation {obsolete} or earlier."
+            "Generation {generation} is valid. No node needs another set of generation {obsolete} or earlier; keep any later one."
         ),
     })
 }
