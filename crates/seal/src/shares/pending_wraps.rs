@@ -46,7 +46,7 @@ pub(crate) fn wrap(
     let mut shares = Vec::new();
     for Recipient { raft_id, enrolment_key, .. } in members {
         let share = pending.derive_share(domain, root, *raft_id);
-        let share = share.expect("the dealing was made from this root key, for these members");
+        let share = share.expect("the shares were made from this root key, for these members");
         let key = labels::escrow_key(complete.key, domain, pending.number, *raft_id);
         let inner = aead::encrypt(&key, entropy, &[], share.y.expose());
         let info = labels::escrow_info(domain, pending.number, *raft_id);
