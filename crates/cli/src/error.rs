@@ -11,6 +11,8 @@ use conclave_audit::Finding;
 use conclave_backup::BackupError;
 use conclave_client::{ClientError, EndpointError, ServiceError};
 use conclave_envelope::EnvelopeError;
+#[cfg(target_os = "linux")]
+use conclave_history::PlanError;
 use conclave_neighbour::NeighbourError;
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
 use conclave_proto::{Exception, RefusalCause};
@@ -128,6 +130,17 @@ impl From<RecoverError> for CliError {
     fn from(error: RecoverError) -> Self {
         match error {
             RecoverError::Backup(error) => error.into(),
+            RecoverError::Plan(error) => error.into(),
+            _ => Self::NotDone(error.to_string()),
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+impl From<PlanError> for CliError {
+    fn from(error: PlanError) -> Self {
+        match error {
+            PlanError::Backup(error) => error.into(),
             _ => Self::NotDone(error.to_string()),
         }
     }

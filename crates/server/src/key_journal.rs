@@ -1,22 +1,18 @@
 //! What the loops of the key journal (`backup::journal`) share with the backup job, the status
 //! and the offline step of a recovery.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use conclave_backup::Manifest;
 use conclave_kms::journal::{JournalMode, read_backlog, read_confirmed_object, read_settings};
 use conclave_proto::Feature;
-use conclave_proto::record::{JournalBase, JournalEntry, SavedChain, VerifiedBackup};
+use conclave_proto::record::{JournalBase, SavedChain, VerifiedBackup};
 use conclave_proto::v1::JournalStatus;
 use conclave_seal::OperatorKeyRecord;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_seal::membership::{LastRecovery, Roster};
 use conclave_store::{ReadError, View, public};
 use parking_lot::Mutex;
-
-/// Why a part of a key's saved material is skipped.
-pub(crate) const UNFIT_MATERIAL: &str = "some saved material does not fit the key with this id";
 
 /// The records that decide which backups the journal can extend.
 ///
@@ -51,15 +47,6 @@ pub(crate) struct RestoreOutcome {
     pub(crate) skipped_keys: Vec<String>,
     /// The first keys that came back without an alias, each with the alias.
     pub(crate) lost_aliases: Vec<String>,
-}
-
-/// All saved states of one key or stored key.
-pub(crate) struct KeyStates<'a, Id> {
-    pub(crate) id: Id,
-    /// Oldest first.
-    pub(crate) entries: Vec<&'a JournalEntry>,
-    /// The position of the last state among the entries of all keys.
-    pub(crate) last_position: usize,
 }
 
 impl JournalTerms {
@@ -184,25 +171,6 @@ pub(crate) fn read_journal_status(view: &impl View) -> Result<JournalStatus, Rea
         continuous: Feature::ContinuousBackup.is_in(view.feature_level()),
         waiting_changes: 0,
     })
-}
-
-/// Groups those of `entries`, which are oldest first, that `id_of` gives an id. The key with the
-/// newest state comes last.
-pub(crate) fn group_by_key<Id: Copy + Ord>(
-    entries: &[JournalEntry],
-    id_of: fn(&JournalEntry) -> Option<Id>,
-) -> Vec<KeyStates<'_, Id>> {
-    let mut keys = BTreeMap::new();
-    for (position, entry) in entries.iter().enumerate() {
-        let Some(id) = id_of(entry) else { continue };
-        let states =
-            keys.entry(id).or_insert(KeyStates { id, entries: Vec::new(), last_position: 0 });
-        states.entries.push(entry);
-        states.last_position = position;
-    }
-    let mut keys: Vec<_> = keys.into_values().collect();
-    keys.sort_by_key(|key| key.last_position);
-    keys
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ const CONCURRENT_READS: usize = 16;
 const STALL: Duration = Duration::from_secs(10);
 
 /// The objects that a state of the domain does not cover, of all histories.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Journal {
     /// The authentic objects, by log index.
     pub objects: Vec<JournalObject>,

@@ -22,6 +22,7 @@ use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::{LOSSLESS, MADE_WITH_SHARES, Step};
 use conclave_crypto::{Key, SystemEntropy};
+use conclave_history::PlanError;
 use conclave_kms::residency::check_new_regions;
 use conclave_proto::Feature;
 use conclave_proto::record::{Admissions, ClientHold, RecoveryPoint};
@@ -47,7 +48,7 @@ use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
 use crate::key_journal::RestoreOutcome;
-use crate::recovery::{RecoverError, admit_region};
+use crate::recovery::admit_region;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
@@ -197,7 +198,7 @@ fn combine_operator_shares(
         let refused = |reason: PoolError| match reason {
             PoolError::Record => share_refused(reason),
             _ => RequestError {
-                message: RecoverError::Share { position, reason }.to_string(),
+                message: PlanError::Share { position, reason }.to_string(),
                 ..share_refused(reason)
             },
         };

@@ -129,8 +129,8 @@ async fn write_domain(
         }
         error => error.into(),
     })?;
-    let replay = saved.and_then(|saved| saved.summary.replay.as_ref());
-    let keys_sha256 = match saved.and_then(|saved| saved.staged.as_ref()) {
+    let replay = saved.and_then(|saved| saved.plan.summary.replay.as_ref());
+    let keys_sha256 = match saved.and_then(|saved| saved.plan.staged.as_ref()) {
         Some(staged) => unfinished.put_saved_keys(staged)?,
         None => Vec::new(),
     };
@@ -148,7 +148,7 @@ async fn write_domain(
         disk_keys: Vec::new(),
         shares: shares.iter().copied().map(u32::from).collect(),
         hold_clients: target.options.hold_clients
-            || saved.is_some_and(|it| it.summary.holds_clients),
+            || saved.is_some_and(|it| it.plan.summary.holds_clients),
         add_region: added_region.clone(),
         accept_audit_loss: target.options.accept_audit_loss && lost_audit.is_some(),
         lossless: matches!(
@@ -162,7 +162,7 @@ async fn write_domain(
             time_ms: it.time_ms,
             changes: it.changes.len() as u64,
         }),
-        rejected: saved.map(|saved| saved.rejected.clone()).unwrap_or_default(),
+        rejected: saved.map(|saved| saved.plan.rejected.clone()).unwrap_or_default(),
     };
     // The context covers the options, so a version that ignores an option cannot open the disk.
     let (context, domain) = (recovery_context(raft_id, &recovered), DomainId(contents.domain_id));

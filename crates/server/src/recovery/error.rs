@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use conclave_proto::Feature;
 use conclave_replica::recovery::RecoveryError;
 use conclave_seal::membership::{ForeignRegion, PlacementError};
-use conclave_seal::pool::PoolError;
 use conclave_store::ReadError;
 
 use crate::config::ConfigError;
@@ -36,9 +35,6 @@ pub enum RecoverError {
     /// The directory belongs to no domain.
     #[error("{path} has no domain, or lacks the file domains/ID/identity; check the path, and put back files that were moved", path = .0.display())]
     NoDomain(PathBuf),
-    /// A required record is missing or unreadable.
-    #[error("this disk has no fully initialized domain: it lacks {0}; recover from another disk")]
-    NotInitialized(&'static str),
     /// The new node and the domain's audit log belong to different clusters.
     #[error(
         "the node's certificate has the wrong cluster name, {cluster}; issue a certificate for the cluster of {origin}"
@@ -49,28 +45,6 @@ pub enum RecoverError {
         /// The cluster in the certificate.
         cluster: String,
     },
-    /// An operator share does not match the source.
-    #[error("the share given in position {position}: {reason}")]
-    Share {
-        /// The place among the files or the typed shares, from 1.
-        position: usize,
-        /// Why it was refused.
-        reason: PoolError,
-    },
-    /// The shares are genuine, but do not open the source.
-    #[error(transparent)]
-    Shares(PoolError),
-    /// Fewer than k operator shares were given.
-    #[error("{given} distinct operator shares were given, but the threshold is {threshold}")]
-    TooFewShares {
-        /// The number of distinct shares.
-        given: u8,
-        /// The number of required shares.
-        threshold: u8,
-    },
-    /// The records have no root key for these operators.
-    #[error("the source has no root key for these operators; use the newest operator shares")]
-    NoRoot,
     /// The message authentication codes are wrong or missing.
     #[error(
         "somebody may have changed this disk while its node was stopped: its message authentication codes are wrong, or its share file is missing. Put back files that were moved. Otherwise recover from another disk, or with --snapshot from a copy that nobody else could write to"
@@ -140,9 +114,9 @@ pub enum RecoverError {
         "{0}\nIf you have no intact copy, --accept-audit-loss recovers the keys without the audit entries up to that file"
     )]
     DamagedAudit(conclave_replica::AuditLogError),
-    /// A saved change does not fit the records.
+    /// The records or the operator shares do not allow the recovery.
     #[error(transparent)]
-    Replay(#[from] conclave_store::ReplayError),
+    Plan(#[from] conclave_history::PlanError),
     /// The nodes of the domain do not fence themselves.
     #[error(
         "this domain does not have the goal standby, so its old nodes do not fence themselves; after a lost quorum, use `conclave recover begin`"

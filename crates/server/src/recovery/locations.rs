@@ -1,16 +1,13 @@
 //! The repositories that a recovery reads: the given one, and that in the node's `[backup]`.
 
-use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use conclave_backup::{
-    BackupError, Catalog, Journal, JournalCoverage, Location, Repository, SignedManifest,
-    read_restores,
-};
-use conclave_proto::record::LogRange;
+use conclave_backup::{BackupError, Journal, JournalCoverage, Location, Manifest, Repository};
+use conclave_history::{Found, JournalHome, PlanError, Query, Snapshot};
+use conclave_replica::recovery::{Source, read_keeping};
 use conclave_seal::DomainId;
-use conclave_store::{MemoryStore, public};
+use conclave_store::{MemoryStore, ReadError};
 
 use crate::config::Config;
 use crate::recovery::error::RecoverError;
@@ -62,88 +59,91 @@ async fn connect(location: &Location, domain: DomainId) -> Result<Option<Reposit
     Ok(has_backup.then_some(repository))
 }
 
-/// An authentic backup in one of the repositories.
-pub(super) struct FoundBackup<'a> {
-    pub(super) repository: &'a Repository,
-    pub(super) signed: SignedManifest,
-    /// Names the history.
-    pub(super) recovery_ms: u64,
-}
+/// Reads several copies of a repository as one.
+pub(super) struct Repositories<'a>(pub(super) &'a [&'a Repository]);
 
-impl FoundBackup<'_> {
-    /// The log indexes that the history of this backup has rejected. The record needs no key.
-    pub(super) async fn read_rejected(&self) -> Result<Vec<LogRange>, RecoverError> {
-        let snapshot = self.repository.download_snapshot(self.signed.unauthenticated()).await?;
-        Ok(read_restores(&snapshot.keys)?.rejected)
-    }
-}
-
-impl fmt::Display for FoundBackup<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in {}", self.signed.unauthenticated().id, self.repository.location())
-    }
-}
-
-/// Reads several copies of a repository as one, and keeps the failures for the operators.
-pub(super) struct Repositories<'a> {
-    pub(super) all: &'a [&'a Repository],
-    /// Only this identity key and its successors count.
-    pub(super) signer: DomainId,
-    pub(super) failure: Option<String>,
-}
-
-impl<'a> Repositories<'a> {
-    /// The objects outside `coverage`.
-    pub(super) async fn read_journal(&mut self, coverage: &JournalCoverage) -> Journal {
-        let mut journal = Journal::default();
-        for repository in self.all {
-            match repository.read_journal(self.signer, coverage).await {
-                Ok(read) => journal.merge(read),
-                Err(error) => self.failure = Some(error.to_string()),
+impl Repositories<'_> {
+    /// A repository that fails is named in the result.
+    pub(super) async fn read(&self, query: &Query) -> Found {
+        let mut found = Found::default();
+        found.locations = self.0.iter().map(|it| it.location().to_string()).collect();
+        // The domain may still be writing, and a backup that is newer than the objects looks like a gap.
+        for (position, repository) in self.0.iter().enumerate() {
+            match repository.catalog().await {
+                Ok(catalog) => found.add_backups(position, &catalog, query.signer),
+                Err(error) => found.failure = Some(error.to_string()),
             }
         }
-        journal
-    }
-
-    /// The backups of all histories, oldest first.
-    pub(super) async fn read_backups(&mut self) -> Vec<FoundBackup<'a>> {
-        let mut found = Vec::new();
-        for &repository in self.all {
-            let catalog = repository.catalog().await.unwrap_or_else(|error| {
-                self.failure = Some(error.to_string());
-                Catalog::default()
-            });
-            for listed in catalog.backups() {
-                if let (Ok(signed), Some(recovery_ms)) = (&listed.manifest, listed.recovery_ms)
-                    && signed.authenticate(self.signer).is_ok()
-                {
-                    found.push(FoundBackup { repository, signed: signed.clone(), recovery_ms });
-                }
-            }
+        found.journal = self.read_journal(query.signer, &query.known, &mut found.failure).await;
+        if let Some(confirmed) = &query.confirmed {
+            found.unconfirmed =
+                self.read_journal(query.signer, confirmed, &mut found.failure).await.objects;
         }
-        found.sort_by_key(|it| (it.recovery_ms, it.signed.unauthenticated().log_index));
         found
+    }
+
+    /// Calls `plan` until it has all the snapshots that it needs.
+    pub(super) async fn plan<Plan>(
+        &self,
+        mut found: Found,
+        plan: impl Fn(&Found) -> Result<Plan, PlanError>,
+    ) -> Result<Plan, PlanError> {
+        loop {
+            let need = match plan(&found) {
+                Err(PlanError::Needs(need)) => need,
+                planned => return planned,
+            };
+            let backup = &found.backups()[need.backup];
+            let read = read_snapshot(self.0[backup.repository], backup.manifest(), need.with_keys);
+            let records = read.await.map_err(|error| error.to_string());
+            found.add_snapshot(need, Snapshot { records, has_keys: need.with_keys });
+        }
     }
 
     /// The recorded location of the journal, unless a repository shows that it is from there.
     pub(super) async fn find_unread_location(
         &self,
         records: &MemoryStore,
-    ) -> Result<Option<String>, RecoverError> {
-        let adopted = public::JOURNAL_REPOSITORY.read(records)?.unwrap_or_default();
-        // The repositories of version 0.4 have no identity.
-        let backups = public::VERIFIED_BACKUPS.read(records)?.unwrap_or_default().backups;
-        let scheduled =
-            backups.into_iter().rfind(|it| it.journal.is_some() && adopted.id.is_empty());
-        for repository in self.all {
-            let is_read = match &scheduled {
-                Some(backup) => repository.manifest(&backup.id).await.is_ok(),
-                None => repository.has_identity(&adopted.id).await.unwrap_or(false),
+    ) -> Result<Option<String>, ReadError> {
+        let home = JournalHome::read(records)?;
+        for repository in self.0 {
+            let is_read = match &home.backup {
+                Some(id) => repository.manifest(id).await.is_ok(),
+                None => repository.has_identity(&home.identity).await.unwrap_or(false),
             };
             if is_read {
                 return Ok(None);
             }
         }
-        Ok(Some(scheduled.map_or(adopted.location, |it| it.location)).filter(|it| !it.is_empty()))
+        Ok(Some(home.location).filter(|it| !it.is_empty()))
     }
+
+    async fn read_journal(
+        &self,
+        signer: DomainId,
+        coverage: &JournalCoverage,
+        failure: &mut Option<String>,
+    ) -> Journal {
+        let mut journal = Journal::default();
+        for repository in self.0 {
+            match repository.read_journal(signer, coverage).await {
+                Ok(read) => journal.merge(read),
+                Err(error) => *failure = Some(error.to_string()),
+            }
+        }
+        journal
+    }
+}
+
+async fn read_snapshot(
+    repository: &Repository,
+    manifest: &Manifest,
+    with_keys: bool,
+) -> Result<MemoryStore, RecoverError> {
+    let copy = repository.download_snapshot(manifest).await?;
+    if !with_keys {
+        return Ok(copy.keys);
+    }
+    let source = Source::Snapshot { file: copy.snapshot(), audit: copy.audit_dir().to_owned() };
+    Ok(read_keeping(&source, Snapshot::has_blobs_of).await?.keys)
 }

@@ -8,29 +8,21 @@
 //!
 //! A [`Promotion`] is a recovery of a standby from its own disk, after the other members were asked.
 //! [`OldDisk`] lists the changes that a recovery has undone. [`read_saved_keys`] finds the changes
-//! and keys in the key journal that a source lacks.
+//! and keys in the key journal that a source lacks, and `conclave_history` decides about them.
 
-mod backup;
 mod begin;
 mod empty_node;
 mod error;
+mod inventory;
 mod journal;
-mod keyrings;
 mod locations;
 mod old_disk;
-mod preview;
 mod promotion;
-mod replay;
-mod salvage;
 mod saved_keys;
 mod source;
 mod survey;
 mod target;
-mod time_limit;
-mod unreplayed;
-mod waiting_keys;
 
-pub use backup::{open_backup, read_inventory};
 pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::fence::verdict::{
     LogPosition, MemberAnswer, Obstacle, PeerReport, QUIET_PERIOD, Verdict,
@@ -38,13 +30,12 @@ pub use conclave_replica::fence::verdict::{
 pub use conclave_replica::recovery::RecoveryError;
 pub use empty_node::EmptyNode;
 pub use error::RecoverError;
-pub use journal::{JournalOptions, read_keys_to_import, read_saved_keys};
+pub use inventory::read_inventory;
+pub use journal::{read_keys_to_import, read_saved_keys};
 pub use locations::ConfiguredRepository;
 pub use old_disk::{Coverage, OldDisk};
 pub use promotion::{Promotion, Survey};
-pub use saved_keys::{
-    JournalSummary, KeySummary, ReplaySummary, SavedEntries, SavedKeys, SkippedKey,
-};
+pub use saved_keys::SavedKeys;
 pub use source::{DomainTerms, RecoveryInput, SourceSummary, default_audit_dir, inspect};
 pub(crate) use target::admit_region;
 pub use target::{RecoveryOptions, check_begin, check_target, check_unused};

@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conclave_backup::Repository;
+use conclave_history::JournalOptions;
 use conclave_proto::record::Member;
 use conclave_replica::fence::boot_time;
 use conclave_replica::fence::verdict::{
@@ -41,7 +42,7 @@ use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::recovery::begin::{RecoveredDataDir, stage};
 use crate::recovery::error::RecoverError;
-use crate::recovery::journal::{JournalOptions, collect_saved_keys};
+use crate::recovery::journal::collect_saved_keys;
 use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{
     LockedSource, OpenedSource, RecoveryInput, SourceSummary, operator_record, roster,

@@ -1,14 +1,7 @@
 //! What the key journal adds to the source of a recovery.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use conclave_backup::JournalProblem;
-use conclave_kms::journal::{JournalMode, StoredKeySummary};
-use conclave_proto::audit::Entry;
-use conclave_proto::record::StagedKeys;
-use conclave_proto::seal::RejectedRange;
+use conclave_history::{JournalSummary, RestorePlan};
 use conclave_replica::recovery::RecoveryError;
-use conclave_store::Revision;
 
 use crate::recovery::error::RecoverError;
 use crate::recovery::source::{OpenedSource, SourceSummary};
@@ -19,109 +12,13 @@ pub struct SavedKeys {
     pub(super) source: SourceSummary,
     /// The source after the replay. `None` if the domain has no journal.
     pub(super) replayed: Option<OpenedSource>,
-    pub(super) rejected: Vec<RejectedRange>,
-    /// `None` if the recovered node has nothing to add.
-    pub(super) staged: Option<StagedKeys>,
-    pub(super) summary: JournalSummary,
-}
-
-/// The statement for the operators.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct JournalSummary {
-    /// `None` without continuous backup.
-    pub replay: Option<ReplaySummary>,
-    /// The saved changes that are not replayed.
-    pub left_out: SavedEntries,
-    /// Whether a gap, a later history or the time limit brings a client hold.
-    pub holds_clients: bool,
-    /// The time of the source, if that is after the time limit. Nothing can take its changes out.
-    pub late_source_ms: Option<u64>,
-    /// Whether an earlier recovery has rejected changes, whose keys nobody has imported.
-    pub has_rejected: bool,
-    /// The newest backup of a later history than the source's, with its location.
-    pub later_history: Option<String>,
-    /// The configured location, if it has no backup of the domain.
-    pub empty_location: Option<String>,
-    /// The repositories that were read.
-    pub locations: Vec<String>,
-    /// The mode that the recovered domain keeps.
-    pub mode: JournalMode,
-    /// The keys that come back or gain versions, the newest last.
-    pub keys: Vec<KeySummary>,
-    /// For each key id, the times of the creations, rotations and imports that are not undone.
-    pub change_times_ms: BTreeMap<String, BTreeSet<u64>>,
-    /// The ids of the accounts that come back with their keys, but without principals.
-    pub missing_accounts: BTreeSet<String>,
-    /// The stored keys that come back or change.
-    pub stored_keys: StoredKeySummary,
-    /// The keys and stored keys that the recovery cannot add.
-    pub skipped: Vec<SkippedKey>,
-    /// The objects that cannot be used.
-    pub problems: Vec<JournalProblem>,
-    /// Why a repository could not be read.
-    pub listing_error: Option<String>,
-    /// Where the source's nodes kept the journal, if the given repository is neither that one nor a copy.
-    pub unread_location: Option<String>,
-    /// The objects after [`JournalOptions::until_ms`](super::JournalOptions::until_ms).
-    pub ignored_objects: usize,
-    /// The cluster time of the newest object that is used.
-    pub last_ms: Option<u64>,
-    /// Whether the journal was off for a time after the source, and so may lack keys.
-    pub was_interrupted: bool,
-    /// The feature level to which the recovery raises the domain, because the keys need it.
-    pub raised_level: Option<u32>,
-}
-
-/// The audit entries of saved changes. `None` for an entry under an unknown key.
-pub type SavedEntries = BTreeMap<Revision, Option<Entry>>;
-
-/// How far the saved changes have continued the source.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ReplaySummary {
-    /// The recovered domain has every change up to this Raft log index.
-    pub log_index: u64,
-    /// The cluster time of the recovered records.
-    pub time_ms: u64,
-    /// The replayed changes.
-    pub changes: SavedEntries,
-    /// The last log entries of a disk, which are dropped because the lost group has replaced them.
-    pub replaced_entries: u64,
-    /// Why later changes of the same history cannot be replayed.
-    pub gap: Option<String>,
-}
-
-/// A key that gains material.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeySummary {
-    /// The id, as in the key's ARN.
-    pub key_id: String,
-    /// Whether the source lacks the whole key.
-    pub is_new: bool,
-    /// Whether the key comes back as it was, and not by salvage.
-    pub is_replayed: bool,
-    /// Whether the key comes back disabled.
-    pub is_disabled: bool,
-    /// Whether the key cannot rotate by itself, and so does not encrypt with its newest version.
-    pub is_rotation_undone: bool,
-    /// The number of added versions.
-    pub versions: u32,
-    /// The cluster time at which the key was last saved.
-    pub saved_ms: u64,
-}
-
-/// A key whose saved material stays in the repository.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SkippedKey {
-    /// The id, as in the key's ARN, or the id of a stored key.
-    pub key_id: String,
-    /// Text for operators.
-    pub reason: String,
+    pub(super) plan: RestorePlan,
 }
 
 impl SavedKeys {
     /// The statement for the operators.
     pub fn summary(&self) -> &JournalSummary {
-        &self.summary
+        &self.plan.summary
     }
 
     /// The source as the recovery continues it, after the replay.

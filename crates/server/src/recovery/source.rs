@@ -12,12 +12,13 @@ use std::sync::Arc;
 
 use conclave_audit::VerifierKey;
 use conclave_crypto::Key;
+use conclave_history::{PlanError, decrypt_roots};
 use conclave_kms::journal::{JournalMode, read_settings};
 use conclave_proto::record::{Domain, PublicKeys};
 use conclave_replica::recovery::{self, Source, SourceContents};
 use conclave_seal::membership::{Placement, Roster};
-use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress, genuine_numbers};
-use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKey, OperatorKeyRecord, ShareEpochs};
+use conclave_seal::pool::genuine_numbers;
+use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKeyRecord, ShareEpochs};
 use conclave_store::{Kind, MemoryStore, RecordId, View, public};
 use prost::Message;
 use zeroize::Zeroizing;
@@ -129,7 +130,8 @@ impl SourceSummary {
     /// # Errors
     /// If a share is invalid or of another generation, or there are too few.
     pub fn check_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), RecoverError> {
-        decrypt_roots(DomainId(self.domain_id), &self.operator_record, shares).map(drop)
+        decrypt_roots(DomainId(self.domain_id), &self.operator_record, shares)?;
+        Ok(())
     }
 }
 
@@ -215,7 +217,7 @@ impl LockedSource {
         contents: &SourceContents,
     ) -> Result<SourceSummary, RecoverError> {
         let record = |kind, label| public_record(contents, kind, label);
-        let unreadable = RecoverError::NotInitialized;
+        let unreadable = PlanError::NotInitialized;
         let domain = Domain::decode(&*record(Kind::Domain, "the domain record")?)
             .map_err(|_| unreadable("a readable domain record"))?;
         let roster = roster(contents)?;
@@ -300,64 +302,43 @@ impl OpenedSource {
         Ok(opened)
     }
 
-    pub(super) fn keyring(&self) -> Result<Keyring, RecoverError> {
-        let roots = self.roots.iter().rev();
-        let mut keyrings = roots.map(|(_, root)| Keyring::open(root, &self.contents.keys));
-        keyrings.find_map(Result::ok).ok_or(RecoverError::NoRoot)
-    }
-}
-
-/// Combines the operator shares, and decrypts the root keys with the operator key. Shares of
-/// another generation do no harm: they may be meant for a backup that the key journal needs.
-pub(super) fn decrypt_roots(
-    domain: DomainId,
-    record: &OperatorKeyRecord,
-    shares: &[Zeroizing<String>],
-) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
-    let mut pool = OperatorSharePool::default();
-    let mut other_generation = None;
-    for (position, share) in (1..).zip(shares) {
-        match pool.add(share, domain, record, 0) {
-            Ok(PoolProgress::Incomplete { .. }) => {}
-            Ok(PoolProgress::Complete(operator)) => {
-                let roots = operator.unwrap_roots(domain, record);
-                return if roots.is_empty() {
-                    Err(RecoverError::NoRoot)
-                } else {
-                    Ok((operator, roots))
-                };
-            }
-            Err(reason @ PoolError::OtherGeneration { .. }) => {
-                other_generation.get_or_insert(RecoverError::Share { position, reason });
-            }
-            Err(reason @ PoolError::Record) => return Err(RecoverError::Shares(reason)),
-            Err(reason) => return Err(RecoverError::Share { position, reason }),
+    /// The input of a plan.
+    pub(super) fn as_source(&self) -> conclave_history::Source<'_> {
+        conclave_history::Source {
+            domain: DomainId(self.summary.domain_id),
+            records: &self.contents.keys,
+            roots: &self.roots,
+            last_index: self.summary.last_index,
+            committed_index: self.summary.committed_index,
+            uncertain_checksums: &self.contents.uncertain_checksums,
+            time_ms: self.summary.time_ms,
+            is_disk: self.summary.raft_id != 0,
         }
     }
-    let threshold = record.split.threshold();
-    Err(other_generation.unwrap_or(RecoverError::TooFewShares { given: pool.len(), threshold }))
+
+    pub(super) fn keyring(&self) -> Result<Keyring, PlanError> {
+        self.as_source().keyring()
+    }
 }
 
 fn public_record(
     contents: &SourceContents,
     kind: Kind,
     label: &'static str,
-) -> Result<Arc<[u8]>, RecoverError> {
+) -> Result<Arc<[u8]>, PlanError> {
     let blob =
         public::read_with(&contents.keys, RecordId::singleton(kind), |blob| Some(blob.into()))?;
-    blob.ok_or(RecoverError::NotInitialized(label))
+    blob.ok_or(PlanError::NotInitialized(label))
 }
 
-pub(super) fn roster(contents: &SourceContents) -> Result<Roster, RecoverError> {
-    Roster::read(&contents.keys)?.ok_or(RecoverError::NotInitialized("readable members"))
+pub(super) fn roster(contents: &SourceContents) -> Result<Roster, PlanError> {
+    Roster::read(&contents.keys)?.ok_or(PlanError::NotInitialized("readable members"))
 }
 
-pub(super) fn operator_record(
-    contents: &SourceContents,
-) -> Result<OperatorKeyRecord, RecoverError> {
+pub(super) fn operator_record(contents: &SourceContents) -> Result<OperatorKeyRecord, PlanError> {
     let record = public_record(contents, Kind::OperatorKey, "the operator key")?;
     OperatorKeyRecord::parse(&record)
-        .map_err(|_| RecoverError::NotInitialized("a readable operator key"))
+        .map_err(|_| PlanError::NotInitialized("a readable operator key"))
 }
 
 /// The default directory of the audit segments for a snapshot inside a data directory.

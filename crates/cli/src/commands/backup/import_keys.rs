@@ -9,6 +9,7 @@ use clap::Args;
 use conclave_backup::{BackupError, Location, Repository};
 use conclave_client::Client;
 use conclave_crypto::sha256;
+use conclave_history::{ImportPlan, open_backup};
 use conclave_kms::journal::entry_key;
 use conclave_proto::record::{JournalEntry, StagedKeys};
 use conclave_proto::seal::ImportSavedKeys;
@@ -59,12 +60,12 @@ pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError
     let nodes = RemoteSource::new(client.clone());
     let (signed, copy) =
         app.wait("reading the domain", copies.fetch_snapshot(&nodes, domain)).await?;
-    recovery::open_backup(&signed, &copy, &shares)?;
+    open_backup(&signed, &copy.keys, &shares)?;
     let repository = open_own_repository(&args.location, signed.unauthenticated().domain).await?;
     let live =
         RecoveryInput::Snapshot { file: copy.snapshot(), audit: copy.audit_dir().to_owned() };
     let found = recovery::read_keys_to_import(&live, &repository, &shares);
-    let (staged, summary) = app.wait("reading the repository", found).await?;
+    let ImportPlan { staged, summary } = app.wait("reading the repository", found).await?;
 
     let report = saved_keys::describe_import(&summary);
     let mut json = json!({ "journal": saved_keys::to_json(&summary) });

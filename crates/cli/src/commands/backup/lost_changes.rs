@@ -17,9 +17,9 @@ use conclave_audit::{
     export::{DecryptedEntry, Line},
 };
 use conclave_backup::{BackupError, Manifest, Repository, SignedManifest, read_segment};
+use conclave_history::JournalSummary;
 use conclave_proto::audit::Entry;
 use conclave_seal::Keyring;
-use conclave_server::recovery::JournalSummary;
 use serde_json::{Value, json};
 
 use crate::{

@@ -10,11 +10,10 @@ use conclave_backup::{
     AuditLoss, BackupError, Catalog, DownloadedBackup, Location, Manifest, Repository,
     SignedManifest,
 };
+use conclave_history::{JournalSummary, PlanError, open_backup};
 use conclave_pki::domain::DomainId;
 use conclave_seal::{operator_share::OperatorShare, pool::PoolError};
-use conclave_server::recovery::{
-    self, ConfiguredRepository, DomainTerms, JournalSummary, RecoverError, RecoveryInput,
-};
+use conclave_server::recovery::{self, ConfiguredRepository, DomainTerms, RecoveryInput};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -102,8 +101,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     if let Some(config) = &args.config {
         recovery::check_target(config, &DomainTerms::read(&backup.keys)?, &options)?;
     }
-    let keyring =
-        recovery::open_backup(&signed, &backup, &shares).map_err(|it| open_error(it, id))?;
+    let keyring = open_backup(&signed, &backup.keys, &shares).map_err(|it| open_error(it, id))?;
     let manifest = signed.unauthenticated();
 
     let source =
@@ -270,16 +268,16 @@ fn audit_loss_json(AuditLoss { entries, defect }: &AuditLoss) -> Value {
 }
 
 /// Names the backup `id` if another backup may fit the shares.
-fn open_error(error: RecoverError, id: &str) -> CliError {
+fn open_error(error: PlanError, id: &str) -> CliError {
     CliError::NotDone(match error {
-        RecoverError::Share { position, reason: PoolError::OtherGeneration { given, wanted } } => {
+        PlanError::Share { position, reason: PoolError::OtherGeneration { given, wanted } } => {
             format!(
                 "backup {id} needs operator shares of generation {wanted}, but the share given in \
                  position {position} is of generation {given}. Use the backup's shares, or choose \
                  another backup with --backup; `conclave backup list` shows their generations"
             )
         }
-        RecoverError::Share { reason: PoolError::Wrong { .. }, .. } => format!(
+        PlanError::Share { reason: PoolError::Wrong { .. }, .. } => format!(
             "cannot open backup {id}: {error}\nAfter a restore, two sets of shares can have the \
              same generation."
         ),
@@ -314,6 +312,6 @@ async fn add_newer_backup(
     let newer = signed.authenticate(backup.domain);
     let newer = newer.map_err(|defect| CliError::Unproven(defect.to_string()))?;
     let snapshot = repository.download_snapshot(newer).await?;
-    let keyring = recovery::open_backup(signed, &snapshot, shares)?;
+    let keyring = open_backup(signed, &snapshot.keys, shares)?;
     lost.add_backup(repository, backup, newer, &keyring).await
 }

@@ -2,10 +2,10 @@
 //! ciphertext under the newest key that it can have only from the journal.
 
 use conclave_client::{Client, ClientError};
+use conclave_history::JournalSummary;
 use conclave_kms::journal::JournalMode;
 use conclave_proto::Exception;
 use conclave_proto::v1::EnableKeyRequest;
-use conclave_server::recovery::JournalSummary;
 
 use super::probe::Probe;
 use crate::error::CliError;

@@ -13,11 +13,12 @@ use std::time::Instant;
 use conclave_analysis::drill::{Check, Report, Span, Verdict};
 use conclave_backup::{DownloadedBackup, Manifest, Repository};
 use conclave_client::Client;
+use conclave_history::{JournalOptions, open_backup};
 use conclave_proto::Exception;
 use conclave_proto::v1;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_server::recovery::{self, JournalOptions, RecoveryInput, RecoveryOptions};
+use conclave_server::recovery::{self, RecoveryInput, RecoveryOptions};
 use zeroize::Zeroizing;
 
 use super::args::RestoreArgs;
@@ -142,7 +143,7 @@ impl RestoreDrill<'_> {
         }
         self.add_check("backup", true, detail);
         self.audit_region(manifest, &backup).await.map_err(EarlyEnd::Refused)?;
-        recovery::open_backup(&signed, &backup, &self.shares)?;
+        open_backup(&signed, &backup.keys, &self.shares)?;
         self.add_check("shares", true, "the operator shares open the backup".to_owned());
         let (file, audit) = (backup.snapshot(), backup.audit_dir().to_owned());
         let source = RecoveryInput::Snapshot { file, audit };

@@ -4,10 +4,9 @@ use std::path::Path;
 
 use clap::Args;
 use conclave_backup::{Location, Repository};
+use conclave_history::JournalOptions;
 use conclave_pki::domain::DomainId;
-use conclave_server::recovery::{
-    ConfiguredRepository, JournalOptions, RecoveryOptions, SourceSummary,
-};
+use conclave_server::recovery::{ConfiguredRepository, RecoveryOptions, SourceSummary};
 
 use crate::error::CliError;
 use crate::time::PastTime;

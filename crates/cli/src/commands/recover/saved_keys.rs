@@ -1,8 +1,9 @@
 //! The statement of what the key journal brings back in a restore, a recovery, a promotion or an import.
 
 use conclave_analysis::change_list::{ChangeList, needs_review};
+use conclave_history::{JournalSummary, ReplaySummary};
 use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
-use conclave_server::recovery::{JournalSummary, ReplaySummary, SourceSummary};
+use conclave_server::recovery::SourceSummary;
 use serde_json::{Value, json};
 
 use crate::output::printable;
@@ -310,8 +311,8 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use conclave_backup::JournalFault;
+    use conclave_history::{KeySummary, SkippedKey};
     use conclave_kms::stored_keys::StoredKeyId;
-    use conclave_server::recovery::{KeySummary, SkippedKey};
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use conclave_backup::{Location, Repository, encode_manifest};
+use conclave_history::open_backup;
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::{BackupManifest, RecordBackupRequest, SignedBackupManifest};
-use conclave_server::recovery::open_backup;
 use prost::Message;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -129,7 +129,7 @@ fn remove_recovery_time(cluster: &Cluster, dir: &Path, made: &Value) {
     let keyring = Runtime::new().unwrap().block_on(async {
         let signed = repository.manifest(id).await.unwrap();
         let snapshot = repository.download_snapshot(signed.unauthenticated()).await.unwrap();
-        open_backup(&signed, &snapshot, &shares).unwrap()
+        open_backup(&signed, &snapshot.keys, &shares).unwrap()
     });
     let path = dir.join(format!("backups/{id}.manifest"));
     let signed = SignedBackupManifest::decode(&*fs::read(&path).unwrap()).unwrap();

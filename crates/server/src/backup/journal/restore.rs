@@ -18,6 +18,7 @@ use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{JournalCoverage, read_restores, write_restores};
+use conclave_history::{UNFIT_MATERIAL, group_by_key};
 use conclave_kms::journal::{
     EntryError, OTHER_VALUE, RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey,
     entry_key, entry_stored_key,
@@ -39,7 +40,7 @@ use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
-use crate::key_journal::{RestoreOutcome, UNFIT_MATERIAL, group_by_key};
+use crate::key_journal::RestoreOutcome;
 use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

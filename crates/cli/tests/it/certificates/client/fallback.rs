@@ -5,8 +5,9 @@ use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
 use conclave_backup::{Location, Repository};
+use conclave_history::open_backup;
 use conclave_proto::CertificateState;
-use conclave_server::recovery::{RecoveryInput, open_backup, read_inventory, read_saved_keys};
+use conclave_server::recovery::{RecoveryInput, read_inventory, read_saved_keys};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use zeroize::Zeroizing;
@@ -110,7 +111,7 @@ fn states_in_backup(cluster: &Cluster, made: &Value, name: &str) -> Vec<String> 
         let signed = repository.manifest(made["id"].as_str().unwrap()).await.unwrap();
         let manifest = signed.unauthenticated();
         let backup = repository.download(manifest).await.unwrap();
-        let keyring = open_backup(&signed, &backup, &shares).unwrap();
+        let keyring = open_backup(&signed, &backup.keys, &shares).unwrap();
         let source =
             RecoveryInput::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().into() };
         let saved = read_saved_keys(&source, &[], &shares, &Default::default()).await.unwrap();

@@ -11,28 +11,30 @@ use conclave_kms::journal::read_confirmed_object;
 use conclave_proto::record::{JournalEntry, LogRange, Unsaved};
 use conclave_store::{BlobDigest, Kind, MemoryStore, ReadError, RecordId, View, public};
 
-use crate::recovery::locations::Repositories;
-use crate::recovery::source::OpenedSource;
+use crate::restore::source::Source;
 
-/// The objects that the source covers but has not confirmed. Of saved keys, only the waiting ones stay.
-pub(super) async fn read_unconfirmed(
-    OpenedSource { contents, .. }: &OpenedSource,
-    repositories: &mut Repositories<'_>,
-) -> Result<Vec<JournalObject>, ReadError> {
-    let records = &contents.keys;
-    let blocked = read_blocking_markers(records)?;
-    if blocked.is_empty() {
-        return Ok(Vec::new());
+/// The log indexes that the source covers but has not confirmed. `None` unless material waits.
+pub(super) fn find_unconfirmed_range(source: Source<'_>) -> Result<Option<LogRange>, ReadError> {
+    if read_blocking_markers(source.records)?.is_empty() {
+        return Ok(None);
     }
-    let confirmed = read_confirmed_object(records)?;
+    let confirmed = read_confirmed_object(source.records)?;
     let first = confirmed.and_then(|it| ObjectName::parse(&it.name)).map_or(1, |it| it.log_index);
-    let others = JournalCoverage::outside(LogRange { first, last: contents.committed_index });
+    Ok(Some(LogRange { first, last: source.committed_index }))
+}
+
+/// Those of the `objects` in that range that matter. Of saved keys, only the waiting ones stay.
+pub(super) fn select_unconfirmed(
+    source: Source<'_>,
+    objects: &[JournalObject],
+) -> Result<Vec<JournalObject>, ReadError> {
+    let blocked = read_blocking_markers(source.records)?;
     let is_blocked = |entry: &JournalEntry| {
         let key = entry.records.first().and_then(|record| RecordId::parse(&record.id).ok());
         key.is_some_and(|key| blocked.contains(&RecordId::new(Kind::Unsaved, *key.id())))
     };
-    let coverage = JournalCoverage::read(records, contents.committed_index)?;
-    let mut objects = repositories.read_journal(&others).await.objects;
+    let coverage = JournalCoverage::read(source.records, source.committed_index)?;
+    let mut objects = objects.to_vec();
     objects.retain_mut(|object| {
         object.keys.retain(is_blocked);
         coverage.covers(object.name.log_index) && (object.span.is_some() || !object.keys.is_empty())
@@ -42,14 +44,13 @@ pub(super) async fn read_unconfirmed(
 
 /// The markers whose material is saved: by the source itself if that is a backup, or by `objects`.
 pub(super) fn find_saved_markers(
-    opened: &OpenedSource,
+    source: Source<'_>,
     objects: &[&JournalObject],
 ) -> Result<BTreeSet<RecordId>, ReadError> {
-    let records = &opened.contents.keys;
+    let records = source.records;
     let mut markers = read_blocking_markers(records)?;
     let last_change = records.state().last_change().0;
-    let is_snapshot = opened.summary.raft_id == 0;
-    if !is_snapshot && objects.iter().all(|object| object.name.log_index < last_change) {
+    if source.is_disk && objects.iter().all(|object| object.name.log_index < last_change) {
         let changes = objects.iter().flat_map(|it| &it.span).flat_map(|span| &span.changes);
         let writes = changes.flat_map(|it| &it.writes).filter(|it| markers.contains(&it.record));
         let current =

@@ -5,27 +5,26 @@
 
 use std::collections::BTreeSet;
 
-use conclave_backup::{ChangeSpan, DownloadedBackup, JournalObject};
+use conclave_backup::{ChangeSpan, JournalObject};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::journal::reencrypt_entry;
 use conclave_proto::record::{DomainKeys, JournalEntry, JournalRecord};
 use conclave_seal::keyring::SavedDomainKeys;
 use conclave_seal::{Keyring, OperatorKeyRecord};
-use conclave_store::RecordId;
+use conclave_store::{MemoryStore, RecordId};
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::recovery::backup::open_backup;
-use crate::recovery::error::RecoverError;
-use crate::recovery::locations::FoundBackup;
-use crate::recovery::source::decrypt_roots;
+use crate::error::PlanError;
+use crate::restore::found::FoundBackup;
+use crate::shares::{decrypt_roots, open_backup};
 
 /// The keyring of the source, and the keys of the backups and objects that were needed so far.
 pub(super) struct Keyrings<'a> {
     pub(super) source: &'a Keyring,
     shares: &'a [Zeroizing<String>],
     /// The backups that no entry has needed yet, oldest first.
-    untried: Vec<&'a FoundBackup<'a>>,
+    untried: Vec<&'a FoundBackup>,
     of_backups: Vec<Keyring>,
     of_objects: Vec<SavedDomainKeys>,
     /// The wrapped forms of `of_objects`.
@@ -36,7 +35,7 @@ impl<'a> Keyrings<'a> {
     pub(super) fn new(
         source: &'a Keyring,
         shares: &'a [Zeroizing<String>],
-        backups: &'a [FoundBackup<'a>],
+        backups: &'a [FoundBackup],
     ) -> Self {
         let untried = backups.iter().collect();
         Self {
@@ -59,14 +58,14 @@ impl<'a> Keyrings<'a> {
         }
     }
 
-    /// Adds the keyring of a backup, and returns its snapshot.
-    pub(super) async fn add_backup(
+    /// Adds the keyring in the `records` of a backup.
+    pub(super) fn add_backup(
         &mut self,
-        backup: &FoundBackup<'_>,
-    ) -> Result<DownloadedBackup, RecoverError> {
-        let snapshot = backup.repository.download_snapshot(backup.signed.unauthenticated()).await?;
-        self.of_backups.push(open_backup(&backup.signed, &snapshot, self.shares)?);
-        Ok(snapshot)
+        backup: &FoundBackup,
+        records: &MemoryStore,
+    ) -> Result<(), PlanError> {
+        self.of_backups.push(open_backup(&backup.signed, records, self.shares)?);
+        Ok(())
     }
 
     /// `None` if no known key decrypts the record.
@@ -80,26 +79,27 @@ impl<'a> Keyrings<'a> {
 
     /// For an object without domain keys. Tries the backup that it names, and then all others,
     /// because that one may be damaged or deleted.
-    pub(super) async fn reencrypt_entry(
+    pub(super) fn reencrypt_entry(
         &mut self,
         entry: &JournalEntry,
         object: &JournalObject,
-    ) -> Option<JournalEntry> {
+    ) -> Result<Option<JournalEntry>, PlanError> {
         loop {
             for keyring in self.keyrings() {
                 if let Ok(entry) = reencrypt_entry(entry, keyring, self.source, &mut SystemEntropy)
                 {
-                    return Some(entry);
+                    return Ok(Some(entry));
                 }
             }
-            let named =
-                self.untried.iter().position(|it| it.signed.unauthenticated().id == object.backup);
-            let backup = match named {
-                Some(position) => self.untried.remove(position),
-                None => self.untried.pop()?,
+            let named = self.untried.iter().position(|it| it.manifest().id == object.backup);
+            let Some(position) = named.or(self.untried.len().checked_sub(1)) else {
+                return Ok(None);
             };
+            let backup = self.untried.remove(position);
             // The caller names the object that stays closed.
-            let _ = self.add_backup(backup).await;
+            if let Ok(records) = backup.records(false)? {
+                let _ = self.add_backup(backup, records);
+            }
         }
     }
 

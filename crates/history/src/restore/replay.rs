@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conclave_backup::{Chain, JournalCoverage, JournalObject};
+use conclave_crypto::Key;
 use conclave_kms::journal::SavedKey;
 use conclave_proto::record::{JournalEntry, JournalRecord};
-use conclave_seal::{DomainId, Keyring, OperatorKeyRecord};
+use conclave_seal::{EpochNumber, Keyring, OperatorKeyRecord};
 use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, public};
 use zeroize::Zeroizing;
 
-use crate::recovery::error::RecoverError;
-use crate::recovery::preview::unreadable;
-use crate::recovery::saved_keys::{JournalSummary, KeySummary};
-use crate::recovery::source::{OpenedSource, decrypt_roots};
-use crate::recovery::time_limit::TimeLimit;
+use crate::error::{PlanError, UNREADABLE_KEYS};
+use crate::restore::source::Source;
+use crate::restore::summary::{JournalSummary, KeySummary};
+use crate::restore::time_limit::TimeLimit;
+use crate::shares::decrypt_roots;
 
 /// The result of a replay.
 pub(super) struct Replay {
-    /// The source with the replayed changes.
-    pub(super) opened: OpenedSource,
+    state: ReplayedState,
     pub(super) chain: Chain,
     /// Why the chain ends early, if the objects themselves tell.
     pub(super) obstacle: Option<String>,
@@ -30,16 +30,19 @@ pub(super) struct Replay {
     pub(super) latest_keyring: Keyring,
 }
 
+/// The records after some changes, with their root keys.
+struct ReplayedState {
+    records: MemoryStore,
+    roots: Vec<(EpochNumber, Key)>,
+}
+
 /// The first log entry of a disk that the lost group has replaced. Only entries that the disk does not
 /// know as committed can differ from `objects`.
-pub(super) fn find_replaced_entry(
-    opened: &OpenedSource,
-    objects: &[&JournalObject],
-) -> Option<u64> {
+pub(super) fn find_replaced_entry(source: Source<'_>, objects: &[&JournalObject]) -> Option<u64> {
     let first_difference = |object: &&JournalObject| {
         let span = object.span.as_ref()?;
         let mut common =
-            opened.contents.uncertain_checksums.range(span.after_index + 1..=object.name.log_index);
+            source.uncertain_checksums.range(span.after_index + 1..=object.name.log_index);
         common
             .find(|(index, own)| span.checksum_at(**index) != Some(**own))
             .map(|(index, _)| *index)
@@ -50,15 +53,14 @@ pub(super) fn find_replaced_entry(
 impl Replay {
     /// Replays the chain in `objects`, up to the cluster time `until_ms` or the first `rejected` change.
     pub(super) fn run(
-        source: &OpenedSource,
+        source: Source<'_>,
         objects: &[&JournalObject],
         shares: &[Zeroizing<String>],
         until_ms: u64,
         rejected: &JournalCoverage,
-    ) -> Result<Self, RecoverError> {
-        let identity = source.keyring()?.identity_key().keys().domain();
+    ) -> Result<Self, PlanError> {
         let mut chain =
-            Chain::follow(source.contents.keys.state(), identity, objects.iter().copied());
+            Chain::follow(source.records.state(), source.identity()?, objects.iter().copied());
         let mut obstacle = chain.conflict.map(|name| {
             format!("{name} contradicts the source or another object, so one of them may be forged")
         });
@@ -68,17 +70,17 @@ impl Replay {
                 "the later changes need operator shares of generation {generation}; give these too"
             ));
         }
-        let mut opened = loop {
+        let mut state = loop {
             match apply(source, &chain.changes, shares) {
-                Err(RecoverError::Replay(error)) => {
+                Err(PlanError::Replay(error)) => {
                     chain.cut_after(error.log_index.0 - 1);
                     obstacle = Some(error.to_string());
                 }
-                opened => break opened?,
+                state => break state?,
             }
         };
-        let latest_keyring = opened.keyring()?;
-        let limit = TimeLimit { until_ms, source_ms: source.summary.time_ms };
+        let latest_keyring = state.continue_source(source).keyring()?;
+        let limit = TimeLimit { until_ms, source_ms: source.time_ms };
         let is_late = |change: &&Arc<SavedChange>| {
             limit.rejects(change.time.0) || rejected.covers(change.log_index())
         };
@@ -89,27 +91,26 @@ impl Replay {
                 chain.end_ms = chain.end_ms.max(until_ms);
             }
             obstacle = None;
-            opened = apply(source, &chain.changes, shares)?;
+            state = apply(source, &chain.changes, shares)?;
         }
-        Ok(Self {
-            opened,
-            chain,
-            obstacle,
-            has_reached_limit: first_late.is_some(),
-            latest_keyring,
-        })
+        Ok(Self { state, chain, obstacle, has_reached_limit: first_late.is_some(), latest_keyring })
+    }
+
+    /// `source` with the replayed records. Its log indexes and its time stay as they are.
+    pub(super) fn continue_source<'a>(&'a self, source: Source<'a>) -> Source<'a> {
+        self.state.continue_source(source)
     }
 
     /// Adds the keys and the stored keys that the replay has brought to those that were salvaged.
     pub(super) fn count_keys(
         &self,
-        source: &OpenedSource,
+        source: Source<'_>,
         summary: &mut JournalSummary,
-    ) -> Result<(), RecoverError> {
-        let before = &source.contents.keys;
-        let after = &self.opened.contents.keys;
+    ) -> Result<(), PlanError> {
+        let before = source.records;
+        let after = &self.state.records;
         let keyring_before = source.keyring()?;
-        let keyring = self.opened.keyring()?;
+        let keyring = self.continue_source(source).keyring()?;
         let mut saved_ms = BTreeMap::new();
         let mut stored_keys = BTreeSet::new();
         for change in &self.chain.changes {
@@ -143,9 +144,10 @@ impl Replay {
             match (public::read_bytes(before, record)?, public::read_bytes(after, record)?) {
                 (None, Some(_)) => summary.stored_keys.created += 1,
                 (Some(old), Some(new)) => {
-                    let old =
-                        keyring_before.decrypt_record(&record, &old).map_err(|_| unreadable())?;
-                    let new = keyring.decrypt_record(&record, &new).map_err(|_| unreadable())?;
+                    let old = keyring_before
+                        .decrypt_record(&record, &old)
+                        .map_err(|_| UNREADABLE_KEYS)?;
+                    let new = keyring.decrypt_record(&record, &new).map_err(|_| UNREADABLE_KEYS)?;
                     summary.stored_keys.changed += usize::from(old.expose() != new.expose());
                 }
                 (_, None) => {}
@@ -155,21 +157,34 @@ impl Replay {
     }
 }
 
+impl ReplayedState {
+    fn continue_source<'a>(&'a self, source: Source<'a>) -> Source<'a> {
+        Source { records: &self.records, roots: &self.roots, ..source }
+    }
+}
+
 fn apply(
-    source: &OpenedSource,
+    source: Source<'_>,
     changes: &[Arc<SavedChange>],
     shares: &[Zeroizing<String>],
-) -> Result<OpenedSource, RecoverError> {
-    let mut contents = source.contents.clone();
+) -> Result<ReplayedState, PlanError> {
+    let mut records = source.records.clone();
     for change in changes {
-        contents.replay(change)?;
+        records.replay(change)?;
     }
-    source.with_contents(contents, shares)
+    let operator = OperatorKeyRecord::RECORD.read(&records)?;
+    let operator = operator.ok_or(PlanError::NotInitialized("the operator key"))?;
+    let (_, mut roots) = decrypt_roots(source.domain, &operator, shares)?;
+    // A disk may have proved only some of its root keys.
+    if OperatorKeyRecord::RECORD.read(source.records)? == Some(operator) {
+        roots.retain(|(epoch, _)| source.roots.iter().any(|(own, _)| own == epoch));
+    }
+    Ok(ReplayedState { records, roots })
 }
 
 /// The log index and the generation of the first new operator shares that are not among `shares`.
 fn find_unknown_shares(
-    source: &OpenedSource,
+    source: Source<'_>,
     chain: &Chain,
     shares: &[Zeroizing<String>],
 ) -> Option<(u64, u64)> {
@@ -181,7 +196,7 @@ fn find_unknown_shares(
             continue;
         };
         let newest = OperatorKeyRecord { previous: None, ..record };
-        first_unknown = match decrypt_roots(DomainId(source.summary.domain_id), &newest, shares) {
+        first_unknown = match decrypt_roots(source.domain, &newest, shares) {
             // The generations in between are not needed.
             Ok(_) => None,
             Err(_) => first_unknown.or(Some((change.log_index(), newest.generation.0))),
@@ -194,8 +209,8 @@ fn read_key(
     records: &MemoryStore,
     keyring: &Keyring,
     record: RecordId,
-) -> Result<Option<SavedKey>, RecoverError> {
+) -> Result<Option<SavedKey>, PlanError> {
     let Some(blob) = public::read_bytes(records, record)? else { return Ok(None) };
     let records = vec![JournalRecord { id: record.to_bytes().to_vec(), blob }];
-    SavedKey::decrypt(&JournalEntry { records }, keyring).map(Some).map_err(|_| unreadable())
+    SavedKey::decrypt(&JournalEntry { records }, keyring).map(Some).map_err(|_| UNREADABLE_KEYS)
 }

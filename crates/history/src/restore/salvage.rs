@@ -6,16 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_backup::{Journal, JournalFault, JournalObject, JournalProblem};
 use conclave_kms::journal::SavedKey;
 use conclave_proto::record::{JournalEntry, JournalRecord, LogRange, StagedKeys};
-use conclave_replica::recovery::{Source, read_keeping};
 use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp, public};
 
-use crate::data_dir::files::FORMAT;
-use crate::recovery::error::RecoverError;
-use crate::recovery::keyrings::Keyrings;
-use crate::recovery::locations::FoundBackup;
-
-/// The records that make up a saved key.
-const KINDS: [Kind; 5] = [Kind::Key, Kind::StoredKey, Kind::KeyPolicy, Kind::Alias, Kind::Account];
+use crate::error::{PlanError, UNREADABLE_KEYS};
+use crate::restore::found::{FoundBackup, KEY_KINDS};
+use crate::restore::keyrings::Keyrings;
 
 /// Collects the saved states of keys, oldest first.
 pub(super) struct Salvage<'a> {
@@ -40,12 +35,11 @@ struct SavedRecord {
 
 impl<'a> Salvage<'a> {
     pub(super) fn new(keyrings: Keyrings<'a>, own: &'a MemoryStore) -> Self {
-        let staged = StagedKeys { format: FORMAT, ..StagedKeys::default() };
         Self {
             keyrings,
             own,
             latest: BTreeMap::new(),
-            staged,
+            staged: StagedKeys::default(),
             saved_ms: Vec::new(),
             problems: Vec::new(),
         }
@@ -53,18 +47,18 @@ impl<'a> Salvage<'a> {
 
     /// Reads `objects`, and the newest usable one of `backups` in each history. The keys of the newest
     /// history count as the newest, whatever its log indexes.
-    pub(super) async fn read(
+    pub(super) fn read(
         &mut self,
         mut objects: Vec<JournalObject>,
-        backups: &[&FoundBackup<'_>],
-    ) {
+        backups: &[&FoundBackup],
+    ) -> Result<(), PlanError> {
         objects.sort_by_key(|object| object.name);
         let mut histories: BTreeSet<_> = objects.iter().map(|it| it.recovery_ms).collect();
         histories.extend(backups.iter().map(|it| it.recovery_ms));
         for history in histories {
             let mut complete = Journal::default();
             for object in objects.extract_if(.., |it| it.recovery_ms == history) {
-                if self.add_object(&object).await {
+                if self.add_object(&object)? {
                     complete.objects.push(object);
                 } else {
                     let JournalObject { name, backup, operator_generation: generation, .. } =
@@ -75,16 +69,17 @@ impl<'a> Salvage<'a> {
             self.staged.objects.extend(complete.unbroken_ranges());
             let backups: Vec<_> =
                 backups.iter().copied().filter(|it| it.recovery_ms == history).collect();
-            self.add_newest_backup(&backups).await;
+            self.add_newest_backup(&backups)?;
             self.end_history();
         }
+        Ok(())
     }
 
     /// Returns whether all records of the object were usable.
-    async fn add_object(&mut self, object: &JournalObject) -> bool {
+    fn add_object(&mut self, object: &JournalObject) -> Result<bool, PlanError> {
         let mut is_complete = true;
         for entry in &object.keys {
-            match self.keyrings.reencrypt_entry(entry, object).await {
+            match self.keyrings.reencrypt_entry(entry, object)? {
                 Some(entry) => {
                     self.push(entry.records, object.time_ms);
                     self.require_level(object.feature_level);
@@ -99,7 +94,7 @@ impl<'a> Salvage<'a> {
                 is_complete &= self.add_change(change);
             }
         }
-        is_complete
+        Ok(is_complete)
     }
 
     fn add_change(&mut self, change: &SavedChange) -> bool {
@@ -107,7 +102,7 @@ impl<'a> Salvage<'a> {
         let destroys_key =
             change.writes.iter().any(|it| it.record.kind() == Kind::Key && it.blob().is_none());
         let mut is_complete = true;
-        for write in change.writes.iter().filter(|it| KINDS.contains(&it.record.kind())) {
+        for write in change.writes.iter().filter(|it| KEY_KINDS.contains(&it.record.kind())) {
             match &write.op {
                 WriteOp::Put { blob, parent } => {
                     is_complete &= self.put(write.record, blob, *parent, change.time.0)
@@ -119,40 +114,41 @@ impl<'a> Salvage<'a> {
         is_complete
     }
 
-    async fn add_newest_backup(&mut self, backups: &[&FoundBackup<'_>]) {
+    fn add_newest_backup(&mut self, backups: &[&FoundBackup]) -> Result<(), PlanError> {
         for backup in backups.iter().rev() {
-            let manifest = backup.signed.unauthenticated();
-            let fault = match self.add_backup(backup).await {
-                Ok(()) => {
-                    let first = backups[0].signed.unauthenticated().log_index;
-                    return self.staged.objects.push(LogRange { first, last: manifest.log_index });
+            let manifest = backup.manifest();
+            let fault = match backup.records(true)?.map(|it| self.add_backup(backup, it)) {
+                Ok(Ok(())) => {
+                    let first = backups[0].manifest().log_index;
+                    self.staged.objects.push(LogRange { first, last: manifest.log_index });
+                    break;
                 }
-                Err(RecoverError::Share { .. } | RecoverError::TooFewShares { .. }) => {
+                Ok(Err(PlanError::Share { .. } | PlanError::TooFewShares { .. })) => {
                     JournalFault::Undecryptable {
                         backup: manifest.id.clone(),
                         generation: manifest.operator_generation,
                     }
                 }
-                Err(error) => JournalFault::Unreadable(error.to_string()),
+                Ok(Err(error)) => JournalFault::Unreadable(error.to_string()),
+                Err(reason) => JournalFault::Unreadable(reason.to_owned()),
             };
             self.problems.push(fault.of(format!("backups/{}.manifest", manifest.id)));
         }
+        Ok(())
     }
 
-    async fn add_backup(&mut self, backup: &FoundBackup<'_>) -> Result<(), RecoverError> {
-        let copy = self.keyrings.add_backup(backup).await?;
-        let source = Source::Snapshot { file: copy.snapshot(), audit: copy.audit_dir().to_owned() };
-        let records = read_keeping(&source, |kind| KINDS.contains(&kind)).await?.keys;
+    fn add_backup(&mut self, backup: &FoundBackup, records: &MemoryStore) -> Result<(), PlanError> {
+        self.keyrings.add_backup(backup, records)?;
         let time_ms = records.state().time().0;
         self.require_level(records.feature_level());
-        for record in KINDS.into_iter().flat_map(|kind| records.list(kind, None, usize::MAX)) {
+        for record in KEY_KINDS.into_iter().flat_map(|kind| records.list(kind, None, usize::MAX)) {
             let has_later_state = self.latest.get(&record).is_some_and(|it| it.time_ms > time_ms);
             if has_later_state || records.digest(&record) == self.own.digest(&record) {
                 continue;
             }
-            let blob = public::read_bytes(&records, record)?.unwrap_or_default();
+            let blob = public::read_bytes(records, record)?.unwrap_or_default();
             if !self.put(record, &blob, records.parent(&record), time_ms) {
-                return Err(RecoverError::NotInitialized("readable keys"));
+                return Err(UNREADABLE_KEYS);
             }
         }
         Ok(())

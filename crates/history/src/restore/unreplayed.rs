@@ -3,21 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_backup::{Journal, JournalCoverage, JournalFault, Manifest, ObjectName};
+use conclave_backup::{Journal, JournalFault, Manifest, ObjectName};
 use conclave_kms::journal::{entry_key, entry_stored_key};
 use conclave_proto::record::{JournalEntry, StagedKeys};
 use conclave_proto::seal::RejectedRange;
 use conclave_seal::DomainId;
+use conclave_seal::membership::LastRecovery;
 use conclave_store::SavedChange;
 use zeroize::Zeroizing;
 
-use crate::recovery::error::RecoverError;
-use crate::recovery::keyrings::Keyrings;
-use crate::recovery::locations::{FoundBackup, Repositories};
-use crate::recovery::preview::Preview;
-use crate::recovery::salvage::Salvage;
-use crate::recovery::saved_keys::JournalSummary;
-use crate::recovery::time_limit::TimeLimit;
+use crate::error::PlanError;
+use crate::restore::found::{Found, FoundBackup};
+use crate::restore::keyrings::Keyrings;
+use crate::restore::preview::Preview;
+use crate::restore::salvage::Salvage;
+use crate::restore::summary::JournalSummary;
+use crate::restore::time_limit::TimeLimit;
 
 /// Only its log index tells the history of a damaged object. This many entries take days under full
 /// load, and another history rarely begins so close.
@@ -27,31 +28,26 @@ const GAP_ENTRIES_MAX: u64 = 1 << 32;
 pub(super) struct Unreplayed<'a> {
     pub(super) journal: Journal,
     /// All backups, oldest first, since any may have the domain key of an object.
-    backups: Vec<FoundBackup<'a>>,
+    backups: &'a [FoundBackup],
     /// The positions of the backups that may have further keys.
     newer: Vec<usize>,
 }
 
 impl<'a> Unreplayed<'a> {
-    /// Reads the objects outside `known`.
-    pub(super) async fn read(repositories: &mut Repositories<'a>, known: &JournalCoverage) -> Self {
-        // The domain may still be writing, and a backup that is newer than the objects looks like a gap.
-        let backups = repositories.read_backups().await;
-        Self { journal: repositories.read_journal(known).await, backups, newer: Vec::new() }
+    pub(super) fn new(found: &'a Found) -> Self {
+        Self { journal: found.journal.clone(), backups: found.backups(), newer: Vec::new() }
     }
 
     /// Chooses the backups whose keys are salvaged. `is_newer` also gets the recovery time, because two
     /// recoveries from one source have their log indexes in any order.
     pub(super) fn select_backups(&mut self, is_newer: impl Fn(u64, &Manifest) -> bool) {
-        let is_selected = |backup: &FoundBackup<'_>| {
-            is_newer(backup.recovery_ms, backup.signed.unauthenticated())
-        };
+        let is_selected = |backup: &FoundBackup| is_newer(backup.recovery_ms, backup.manifest());
         self.newer = (0..self.backups.len()).filter(|it| is_selected(&self.backups[*it])).collect();
     }
 
-    /// The newest backup of the latest history.
-    pub(super) fn newest_backup(&self) -> Option<&FoundBackup<'a>> {
-        self.backups.last()
+    /// The newest backup of the latest history, if that is later than `history`.
+    pub(super) fn later_backup(&self, history: LastRecovery) -> Option<&'a FoundBackup> {
+        self.backups.last().filter(|backup| backup.recovery_ms > history.time_ms)
     }
 
     pub(super) fn changes(&self) -> impl Iterator<Item = &SavedChange> {
@@ -127,27 +123,28 @@ impl<'a> Unreplayed<'a> {
         }
         self.journal.objects.retain(|it| it.span.is_some() || !limit.rejects(it.time_ms));
         self.retain_changes(|change| !limit.rejects(change.time.0));
-        for position in self.newer.extract_if(.., |it| {
-            limit.rejects(self.backups[*it].signed.unauthenticated().checkpoint.time_ms)
-        }) {
-            let FoundBackup { signed, recovery_ms, .. } = &self.backups[position];
-            let log_index = signed.unauthenticated().log_index;
-            reject(*recovery_ms, log_index, log_index);
+        for position in self
+            .newer
+            .extract_if(.., |it| limit.rejects(self.backups[*it].manifest().checkpoint.time_ms))
+        {
+            let backup = &self.backups[position];
+            let log_index = backup.manifest().log_index;
+            reject(backup.recovery_ms, log_index, log_index);
         }
         rejected.into_values().collect()
     }
 
     /// The keys that the state in `preview` lacks, under its domain key.
-    pub(super) async fn salvage(
+    pub(super) fn salvage(
         self,
         preview: &Preview<'_>,
         shares: &[Zeroizing<String>],
         summary: &mut JournalSummary,
-    ) -> Result<StagedKeys, RecoverError> {
-        let keyrings = Keyrings::new(preview.keyring, shares, &self.backups);
-        let mut salvage = Salvage::new(keyrings, &preview.opened.contents.keys);
+    ) -> Result<StagedKeys, PlanError> {
+        let keyrings = Keyrings::new(preview.keyring, shares, self.backups);
+        let mut salvage = Salvage::new(keyrings, preview.source.records);
         let newer: Vec<_> = self.newer.iter().map(|it| &self.backups[*it]).collect();
-        salvage.read(self.journal.objects, &newer).await;
+        salvage.read(self.journal.objects, &newer)?;
         let Salvage { mut staged, saved_ms, problems, .. } = salvage;
         summary.problems = [self.journal.problems, problems].concat();
         summary.last_ms = saved_ms.iter().copied().max();

@@ -7,16 +7,17 @@ use conclave_kms::journal::{
 use conclave_pki::RegionName;
 use conclave_proto::record::JournalEntry;
 use conclave_seal::Keyring;
+use conclave_seal::membership::Placement;
 
-use crate::key_journal::{UNFIT_MATERIAL, group_by_key};
-use crate::recovery::error::RecoverError;
-use crate::recovery::saved_keys::{JournalSummary, KeySummary, SkippedKey};
-use crate::recovery::source::OpenedSource;
+use crate::error::{PlanError, UNREADABLE_KEYS};
+use crate::restore::source::Source;
+use crate::restore::summary::{JournalSummary, KeySummary, SkippedKey};
+use crate::staged::{UNFIT_MATERIAL, group_by_key};
 
 /// Decides each `RestoreKey` and `RestoreStoredKey` as the recovered node will, without a commit.
 pub(super) struct Preview<'a> {
     /// Has the blobs of the keys.
-    pub(super) opened: &'a OpenedSource,
+    pub(super) source: Source<'a>,
     pub(super) keyring: &'a Keyring,
     pub(super) add_region: Option<&'a RegionName>,
     pub(super) only_adds: bool,
@@ -29,20 +30,20 @@ impl Preview<'_> {
         entries: &[JournalEntry],
         saved_ms: &[u64],
         summary: &mut JournalSummary,
-    ) -> Result<(), RecoverError> {
-        let records = &self.opened.contents.keys;
+    ) -> Result<(), PlanError> {
+        let records = self.source.records;
         let regions = self.regions()?;
         let mut stored_keys =
             StoredKeyPreview::new(records, self.keyring, self.stored_key_requests(entries)?);
         for states in group_by_key(entries, entry_key) {
             let saved = states.entries.iter().map(|entry| SavedKey::decrypt(entry, self.keyring));
             let saved: Result<Vec<_>, _> = saved.collect();
-            let restore = saved.ok().and_then(RestoreKey::new).ok_or_else(unreadable)?;
+            let restore = saved.ok().and_then(RestoreKey::new).ok_or(UNREADABLE_KEYS)?;
             let restore = restore.only_adding(self.only_adds);
             let key_id = states.id.to_string();
-            stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| unreadable())?;
+            stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| UNREADABLE_KEYS)?;
             let preview = restore.preview(records, self.keyring, regions.as_deref());
-            let restored = match preview.map_err(|_| unreadable())? {
+            let restored = match preview.map_err(|_| UNREADABLE_KEYS)? {
                 Ok(restored) => restored,
                 Err(refusal) => {
                     summary.skipped.push(SkippedKey { key_id, reason: refusal.to_string() });
@@ -71,8 +72,8 @@ impl Preview<'_> {
                 saved_ms: saved_ms[states.last_position],
             });
         }
-        let source_ms = self.opened.summary.time_ms;
-        summary.stored_keys = stored_keys.finish(source_ms).map_err(|_| unreadable())?;
+        let source_ms = self.source.time_ms;
+        summary.stored_keys = stored_keys.finish(source_ms).map_err(|_| UNREADABLE_KEYS)?;
         for (id, reason) in &summary.stored_keys.skipped {
             summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
         }
@@ -82,28 +83,24 @@ impl Preview<'_> {
     fn stored_key_requests(
         &self,
         entries: &[JournalEntry],
-    ) -> Result<Vec<RestoreStoredKey>, RecoverError> {
+    ) -> Result<Vec<RestoreStoredKey>, PlanError> {
         let mut requests = Vec::new();
         for states in group_by_key(entries, entry_stored_key) {
             let saved = states.entries.iter().map(|it| SavedStoredKey::decrypt(it, self.keyring));
             let saved: Result<Vec<_>, _> = saved.collect();
-            let restore = saved.ok().and_then(RestoreStoredKey::new).ok_or_else(unreadable)?;
+            let restore = saved.ok().and_then(RestoreStoredKey::new).ok_or(UNREADABLE_KEYS)?;
             requests.push(restore.only_adding(self.only_adds));
         }
         Ok(requests)
     }
 
     /// The allowed regions after the recovery. `None`: every region.
-    fn regions(&self) -> Result<Option<Vec<String>>, RecoverError> {
-        let Some(placement) = &self.opened.summary.terms.placement else { return Ok(None) };
+    fn regions(&self) -> Result<Option<Vec<String>>, PlanError> {
+        let Some(placement) = Placement::read(self.source.records) else { return Ok(None) };
         let added = self.add_region.map(AsRef::<str>::as_ref);
         Ok(Some(match added.filter(|added| !placement.allows(added)) {
             Some(added) => placement.with_region(added)?.to_record().regions,
             None => placement.to_record().regions,
         }))
     }
-}
-
-pub(super) fn unreadable() -> RecoverError {
-    RecoverError::NotInitialized("readable keys")
 }

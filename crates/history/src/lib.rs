@@ -1,0 +1,25 @@
+//! The decisions by which one *history* of a domain continues another. Each recovery, restore or
+//! promotion begins a history, and an import takes keys from other histories.
+//!
+//! The crate does no I/O. The server reads a *source*, which is a backup or a disk, and what the
+//! repositories have beyond it. [`plan_restore`] and [`plan_import`] then decide about each saved change:
+//!
+//! - A change that continues the source without a gap is *replayed*.
+//! - A change after the operators' time limit is *rejected*.
+//! - Of all other changes, the keys are *salvaged*, and the summary names what is lost.
+//!
+//! `docs/design/recovery.md` has the rules and the reasons.
+
+mod error;
+mod restore;
+mod shares;
+mod staged;
+
+pub use error::{Need, PlanError};
+pub use restore::found::{Found, FoundBackup, JournalHome, Query, Snapshot};
+pub use restore::import::{ImportPlan, plan_import};
+pub use restore::plan::{JournalOptions, RestorePlan, find_kept_end, plan_restore};
+pub use restore::source::Source;
+pub use restore::summary::{JournalSummary, KeySummary, ReplaySummary, SavedEntries, SkippedKey};
+pub use shares::{decrypt_roots, open_backup};
+pub use staged::{KeyStates, UNFIT_MATERIAL, group_by_key};
