@@ -8,12 +8,16 @@
 //! - A change after the operators' time limit is *rejected*.
 //! - Of all other changes, the keys are *salvaged*, and the summary names what is lost.
 //!
+//! [`Batch`] is the other end: what the leader writes into the journal.
+//!
 //! `docs/design/recovery.md` has the rules and the reasons.
 
 mod error;
 mod restore;
+mod save;
 mod shares;
 mod staged;
+mod takeover;
 
 pub use error::{Need, PlanError};
 pub use restore::found::{Found, FoundBackup, JournalHome, Query, Snapshot};
@@ -21,5 +25,8 @@ pub use restore::import::{ImportPlan, plan_import};
 pub use restore::plan::{JournalOptions, RestorePlan, find_kept_end, plan_restore};
 pub use restore::source::Source;
 pub use restore::summary::{JournalSummary, KeySummary, ReplaySummary, SavedEntries, SkippedKey};
+pub use save::batch::{Batch, LeaderState, PlannedObjects};
+pub use save::terms::JournalTerms;
 pub use shares::{decrypt_roots, open_backup};
-pub use staged::{KeyStates, UNFIT_MATERIAL, group_by_key};
+pub use staged::{KeyStates, UNFIT_MATERIAL, group_keys, group_stored_keys};
+pub use takeover::{record_salvage, record_takeover};

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use conclave_history::JournalTerms;
 use conclave_proto::record::SavedChain;
 use conclave_proto::v1::JournalStatus;
 use conclave_replica::AppliedView;
 use conclave_store::{ReadError, public};
-
-use crate::key_journal::JournalTerms;
 
 /// The progress of continuous backup in one view.
 pub(crate) struct SaveProgress {

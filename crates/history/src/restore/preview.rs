@@ -1,9 +1,6 @@
 //! Works out what each salvaged key and stored key adds, for the statement to the operators.
 
-use conclave_kms::journal::{
-    RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey, StoredKeyPreview,
-    entry_key, entry_stored_key,
-};
+use conclave_kms::journal::{RestoreEffect, StoredKeyPreview};
 use conclave_pki::RegionName;
 use conclave_proto::record::JournalEntry;
 use conclave_seal::Keyring;
@@ -12,7 +9,7 @@ use conclave_seal::membership::Placement;
 use crate::error::{PlanError, UNREADABLE_KEYS};
 use crate::restore::source::Source;
 use crate::restore::summary::{JournalSummary, KeySummary, SkippedKey};
-use crate::staged::{UNFIT_MATERIAL, group_by_key};
+use crate::staged::{UNFIT_MATERIAL, group_keys, group_stored_keys};
 
 /// Decides each `RestoreKey` and `RestoreStoredKey` as the recovered node will, without a commit.
 pub(super) struct Preview<'a> {
@@ -33,13 +30,15 @@ impl Preview<'_> {
     ) -> Result<(), PlanError> {
         let records = self.source.records;
         let regions = self.regions()?;
-        let mut stored_keys =
-            StoredKeyPreview::new(records, self.keyring, self.stored_key_requests(entries)?);
-        for states in group_by_key(entries, entry_key) {
-            let saved = states.entries.iter().map(|entry| SavedKey::decrypt(entry, self.keyring));
-            let saved: Result<Vec<_>, _> = saved.collect();
-            let restore = saved.ok().and_then(RestoreKey::new).ok_or(UNREADABLE_KEYS)?;
-            let restore = restore.only_adding(self.only_adds);
+        let mut requests = Vec::new();
+        for states in group_stored_keys(entries) {
+            let request = states.to_request(self.keyring, self.only_adds);
+            requests.push(request.map_err(|_| UNREADABLE_KEYS)?);
+        }
+        let mut stored_keys = StoredKeyPreview::new(records, self.keyring, requests);
+        for states in group_keys(entries) {
+            let restore =
+                states.to_request(self.keyring, self.only_adds).map_err(|_| UNREADABLE_KEYS)?;
             let key_id = states.id.to_string();
             stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| UNREADABLE_KEYS)?;
             let preview = restore.preview(records, self.keyring, regions.as_deref());
@@ -78,20 +77,6 @@ impl Preview<'_> {
             summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
         }
         Ok(())
-    }
-
-    fn stored_key_requests(
-        &self,
-        entries: &[JournalEntry],
-    ) -> Result<Vec<RestoreStoredKey>, PlanError> {
-        let mut requests = Vec::new();
-        for states in group_by_key(entries, entry_stored_key) {
-            let saved = states.entries.iter().map(|it| SavedStoredKey::decrypt(it, self.keyring));
-            let saved: Result<Vec<_>, _> = saved.collect();
-            let restore = saved.ok().and_then(RestoreStoredKey::new).ok_or(UNREADABLE_KEYS)?;
-            requests.push(restore.only_adding(self.only_adds));
-        }
-        Ok(requests)
     }
 
     /// The allowed regions after the recovery. `None`: every region.

@@ -19,6 +19,7 @@ use conclave_backup::{
     BackupError, BackupSource, Catalog, CreatedBackup, Manifest, Pruned, Repository, Segment,
     SharedSegments,
 };
+use conclave_history::JournalTerms;
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::create_backup_response::Chunk;
 use futures::StreamExt;
@@ -34,7 +35,6 @@ use crate::execute::system_events::{
     SystemEvent, commit_event_without_retry, record_event, record_or_defer_event,
 };
 use crate::findings::FindingKind;
-use crate::key_journal::JournalTerms;
 use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

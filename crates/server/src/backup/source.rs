@@ -7,6 +7,7 @@ use conclave_api::error::{RequestError, internal, invalid, precondition, unavail
 use conclave_audit::Head;
 use conclave_audit::segment::{Header, append_frame, encode_header};
 use conclave_backup::{FORMAT, encode_manifest};
+use conclave_history::JournalTerms;
 use conclave_proto::store::SnapshotHeader;
 use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_proto::v1::{BackupManifest, BackupSegment};
@@ -19,7 +20,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::audit::signer::AuditSigner;
 use crate::hosted::HostedDomain;
-use crate::key_journal::JournalTerms;
 
 /// The size of a message in a stream.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use conclave_history::JournalTerms;
 use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
 use conclave_proto::v1::{BackupState, JournalStatus, NodeStatus, RestartReadiness, SealedCause};
 use conclave_seal::RaftId;
@@ -14,7 +15,7 @@ use prost::Message;
 use crate::config::Config;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
-use crate::key_journal::{JournalTerms, read_journal_status};
+use crate::key_journal::read_journal_status;
 use crate::unsaved_changes::SaveProgress;
 
 impl HostedDomain {

@@ -5,8 +5,9 @@
 
 use conclave_api::error::{RequestError, invalid, precondition};
 use conclave_audit::parameters::Step;
-use conclave_backup::{JournalCoverage, read_restores, write_restores};
+use conclave_backup::{read_restores, write_restores};
 use conclave_crypto::sha256;
+use conclave_history::record_salvage;
 use conclave_proto::record::StagedKeys;
 use conclave_proto::seal::ImportSavedKeys;
 use conclave_proto::v1::{ImportKeysRequest, ImportKeysResponse};
@@ -48,14 +49,8 @@ pub(crate) async fn import_keys(
 
     let id = public::JOURNAL_RESTORES.id;
     let guards = [(id, hosted.replica.view().guard(&id))].into();
-    let mut restores = read_restores(&hosted.replica.view())?;
-    let mut writes = Vec::new();
-    if skipped == 0 && !staged.objects.is_empty() {
-        let mut coverage = JournalCoverage::from(restores.covered);
-        coverage.extend(staged.objects);
-        restores.covered = coverage.into_ranges();
-        writes.push(write_restores(restores));
-    }
+    let restores = record_salvage(read_restores(&hosted.replica.view())?, &staged.objects, skipped);
+    let writes = Vec::from_iter((!staged.objects.is_empty()).then(|| write_restores(restores)));
     let parameters = [
         Step::End.to_parameter(),
         ("restoredKeys", restored_keys.to_string()),

@@ -1,12 +1,11 @@
 //! The node's part of the *key journal*, which keeps the changes that are newer than a backup.
 //! `conclave_kms::journal` has the txns, and `conclave_backup` the objects in the repository.
 //!
-//! - `save`: the leader copies a `batch` of changes into the repository.
+//! - `save`: the leader copies a batch of changes into the repository.
 //! - `repository_check`: each node checks that all nodes use the same repository.
 //! - `scrub`: the leader rereads the saved files, and heals damage with a new backup.
 //! - `restore`: a recovered node adds the salvaged keys, before it serves. `import` adds them later.
 
-mod batch;
 pub(crate) mod import;
 pub(crate) mod repository_check;
 pub(crate) mod restore;

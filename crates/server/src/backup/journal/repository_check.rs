@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use conclave_backup::{Defect, JournalCoverage, ObjectName};
+use conclave_history::JournalTerms;
 use conclave_kms::journal::read_confirmed_object;
 use conclave_proto::Feature;
 use conclave_proto::record::VerifiedBackup;
@@ -17,7 +18,6 @@ use tracing::{debug, warn};
 use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::key_journal::JournalTerms;
 use crate::links::leader::is_open_leader;
 use crate::node::domain_host::DomainHost;
 

@@ -17,19 +17,17 @@ use std::time::{Duration, Instant};
 use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
-use conclave_backup::{JournalCoverage, read_restores, write_restores};
-use conclave_history::{UNFIT_MATERIAL, group_by_key};
-use conclave_kms::journal::{
-    EntryError, OTHER_VALUE, RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey,
-    entry_key, entry_stored_key,
+use conclave_backup::{read_restores, write_restores};
+use conclave_history::{
+    UNFIT_MATERIAL, group_keys, group_stored_keys, record_salvage, record_takeover,
 };
+use conclave_kms::journal::{EntryError, OTHER_VALUE, RestoreEffect};
 use conclave_kms::{Request, Response};
-use conclave_proto::Feature;
-use conclave_proto::record::{JournalEntry, JournalRestores, LogRange, StagedKeys};
+use conclave_proto::record::{JournalRestores, StagedKeys};
 use conclave_proto::seal::Recovered;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DOMAIN_KEYS_MAX, DomainKeyEpochs};
-use conclave_store::{ReadError, RecordId, View, Write};
+use conclave_store::{ReadError, RecordId, Write};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -63,29 +61,12 @@ impl RestoreStart {
     /// # Errors
     /// If the saved keys are not those of the offline step.
     pub(crate) fn read(hosted: &HostedDomain, recovered: &Recovered) -> Result<Self, RequestError> {
-        let pending_sha256 = recovered.keys_sha256.clone();
-        let feature_level = match pending_sha256.is_empty() {
+        let feature_level = match recovered.keys_sha256.is_empty() {
             true => 0,
-            false => read_saved_keys(hosted, &pending_sha256)?.feature_level,
+            false => read_saved_keys(hosted, &recovered.keys_sha256)?.feature_level,
         };
         let now_ms = hosted.best_time_ms();
-        let view = hosted.replica.view();
-        let earlier = read_restores(&view)?;
-        let replayed_index = recovered.replayed.map_or(0, |replayed| replayed.log_index);
-        let covered = JournalCoverage::read(&view, recovered.committed_index.max(replayed_index))?;
-        let mut rejected = JournalCoverage::from(earlier.rejected);
-        rejected.extend(
-            recovered.rejected.iter().map(|it| LogRange { first: it.first, last: it.last }),
-        );
-        let loses_uses = !recovered.lossless
-            && !recovered.migrated
-            && Feature::ContinuousBackup.is_in(view.feature_level());
-        let restores = JournalRestores {
-            covered: covered.into_ranges(),
-            pending_sha256,
-            rejected: rejected.into_ranges(),
-            uses_unknown_until_ms: if loses_uses { now_ms } else { earlier.uses_unknown_until_ms },
-        };
+        let restores = record_takeover(&hosted.replica.view(), recovered, now_ms)?;
         Ok(Self { feature_level, write: write_restores(restores) })
     }
 }
@@ -137,11 +118,6 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
         }
     }
     let RestoreTally { outcome, skipped } = add_staged_keys(host, &staged).await?;
-    let mut coverage = JournalCoverage::from(restores.covered);
-    // A later restore must read the skipped keys again.
-    if skipped == 0 {
-        coverage.extend(staged.objects);
-    }
     let restored = outcome.restored_keys;
     let stored = outcome.restored_stored_keys;
     hosted.journal.set_restore_outcome(outcome);
@@ -153,8 +129,8 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     parameters.extend((stored > 0).then(|| ("restoredStoredKeys", stored.to_string())));
     let action = AuditAction::RestoreKey.name();
     let event = SystemEvent { action, parameters, ..SystemEvent::default() };
-    let ended =
-        JournalRestores { covered: coverage.into_ranges(), pending_sha256: Vec::new(), ..restores };
+    let restores = record_salvage(restores, &staged.objects, skipped);
+    let ended = JournalRestores { pending_sha256: Vec::new(), ..restores };
     let writes = [write_restores(ended)];
     let revision = commit_event_without_retry(hosted, &event, &writes, Guards::new()).await?;
     info!(restored, stored, skipped, "the keys of the journal are restored");
@@ -178,14 +154,13 @@ async fn add_keys(
     tally: &mut RestoreTally,
 ) -> Result<(), RequestError> {
     // The newest keys come first, so that an alias that was moved goes to its last key.
-    let mut all_keys = group_by_key(&staged.keys, entry_key);
+    let mut all_keys = group_keys(&staged.keys);
     all_keys.reverse();
     for keys in all_keys.chunks(CONCURRENT_TXNS) {
         let mut requests = Vec::new();
         for key in keys {
-            let saved = decrypt_all(&host.hosted, &key.entries, SavedKey::decrypt)?;
-            let restore = RestoreKey::new(saved).ok_or_else(mixed_states)?;
-            requests.push(Request::from(restore.only_adding(staged.only_adds)));
+            let restore = with_keyring(&host.hosted, |it| key.to_request(it, staged.only_adds))?;
+            requests.push(Request::from(restore));
         }
         for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
             match committed.reply {
@@ -214,13 +189,12 @@ async fn add_stored_keys(
     staged: &StagedKeys,
     tally: &mut RestoreTally,
 ) -> Result<(), RequestError> {
-    let all_keys = group_by_key(&staged.keys, entry_stored_key);
+    let all_keys = group_stored_keys(&staged.keys);
     for keys in all_keys.chunks(CONCURRENT_TXNS) {
         let mut requests = Vec::new();
         for key in keys {
-            let saved = decrypt_all(&host.hosted, &key.entries, SavedStoredKey::decrypt)?;
-            let restore = RestoreStoredKey::new(saved).ok_or_else(mixed_states)?;
-            requests.push(Request::from(restore.only_adding(staged.only_adds)));
+            let restore = with_keyring(&host.hosted, |it| key.to_request(it, staged.only_adds))?;
+            requests.push(Request::from(restore));
         }
         for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
             match committed.reply {
@@ -267,20 +241,14 @@ fn can_rotate_due_key(hosted: &HostedDomain) -> Result<bool, ReadError> {
 }
 
 /// The offline step has encrypted the entries itself, so each must decrypt.
-fn decrypt_all<Saved>(
+fn with_keyring<Restore>(
     hosted: &HostedDomain,
-    entries: &[&JournalEntry],
-    decrypt: fn(&JournalEntry, &Keyring) -> Result<Saved, EntryError>,
-) -> Result<Vec<Saved>, RequestError> {
+    decrypt: impl FnOnce(&Keyring) -> Result<Restore, EntryError>,
+) -> Result<Restore, RequestError> {
     hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        let saved = entries.iter().map(|entry| decrypt(entry, keyring));
-        saved.collect::<Result<_, _>>().map_err(|error| precondition(error.to_string()))
+        decrypt(keyring).map_err(|error| precondition(error.to_string()))
     })
-}
-
-fn mixed_states() -> RequestError {
-    precondition("the saved keys differ")
 }
 
 fn read_saved_keys(hosted: &HostedDomain, sha256: &[u8]) -> Result<StagedKeys, RequestError> {

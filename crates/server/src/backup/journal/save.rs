@@ -1,6 +1,6 @@
 //! The leader's loop that saves changes. Each round has these steps:
 //!
-//! 1. Read the unsaved changes and the markers from one view of the records (`batch`).
+//! 1. Read the unsaved changes and the markers from one view of the records.
 //! 2. Check the repository's identity, and make sure of a *base*: a backup there that the changes
 //!    continue without a gap. Without a base, ask the backup job for one, and wait.
 //! 3. Write signed objects, read them back, and check that the base is still there.
@@ -11,20 +11,21 @@
 
 use std::time::{Duration, Instant};
 
-use conclave_api::error::RequestError;
+use conclave_api::error::{RequestError, unavailable};
 use conclave_backup::{BackupError, Location, Manifest, Repository};
+use conclave_history::{Batch, JournalTerms, LeaderState};
 use conclave_kms::journal::JournalMode;
 use conclave_proto::record::ConfirmedObject;
 use conclave_store::{Kind, RecordId, View};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
-use super::batch::{Batch, forget_saved_changes};
 use super::{CONCURRENT_TXNS, commit_together};
 use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
+use crate::links::leader::is_open_leader;
 use crate::node::domain_host::DomainHost;
 use crate::unsaved_changes::SaveProgress;
 
@@ -164,7 +165,7 @@ impl<'a> Saver<'a> {
         let hosted = &self.host.hosted;
         forget_saved_changes(hosted)?;
         let after = self.after.take();
-        let Some(batch) = Batch::read(hosted, after.as_ref())? else {
+        let Some(batch) = read_batch(hosted, after.as_ref())? else {
             self.bucket = None;
             self.base = None;
             hosted.journal.set_wants_backup(false);
@@ -207,7 +208,11 @@ impl<'a> Saver<'a> {
             return self.base.as_ref().map(|_| None).ok_or(SaveError::NoBase);
         };
         let mut objects = batch.plan_objects(&base.manifest);
-        while let Some(object) = objects.sign_next(hosted)? {
+        let sign = |content: &_| {
+            let signed = hosted.with_keyring(|keyring| batch.sign(content, keyring?));
+            signed.ok_or_else(|| unavailable("this node lacks the newest keys"))
+        };
+        while let Some(object) = objects.sign_next(sign)? {
             repository.add_journal_object(&object).await?;
         }
         let confirmed = objects.into_confirmation();
@@ -265,6 +270,40 @@ impl<'a> Saver<'a> {
             error!(reason = error.to_string(), "the key journal cannot save keys, trying again");
         }
     }
+}
+
+/// Frees the changes that no leader will need.
+fn forget_saved_changes(hosted: &HostedDomain) -> Result<(), RequestError> {
+    let view = hosted.replica.view();
+    if view.changes().since(0).next().is_none() {
+        return Ok(());
+    }
+    let saved_index = match JournalTerms::read(&view)? {
+        Some(terms) => terms.read_chain(&view)?.map_or(0, |chain| chain.log_index),
+        None => view.applied().0,
+    };
+    view.changes().forget(saved_index);
+    Ok(())
+}
+
+/// `None` unless the journal is on, and this node is the open leader.
+fn read_batch(
+    hosted: &HostedDomain,
+    after: Option<&RecordId>,
+) -> Result<Option<Batch>, RequestError> {
+    if !is_open_leader(hosted) {
+        return Ok(None);
+    }
+    let now_ms = hosted.best_time_ms();
+    let view = hosted.replica.view();
+    // The buffer has a lock of its own.
+    let buffer = view.changes();
+    let complete_after = buffer.complete_after();
+    let changes = buffer.since(0).cloned().collect();
+    drop(buffer);
+    let leader = LeaderState { view: &view, state: view.state(), complete_after, changes, now_ms };
+    Batch::read(leader, after)
+        .map_err(|error| unavailable(format!("cannot read the records: {error}")))
 }
 
 /// The newest backup of this history, if the journal can extend it.

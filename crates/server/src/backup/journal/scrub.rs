@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{Damage, ObjectName, Scrubbed};
+use conclave_history::JournalTerms;
 use conclave_kms::journal::read_confirmed_object;
 use conclave_proto::record::{Backups, ChainDamage, LogRange};
 use conclave_store::{ReadError, View, Write, public};
@@ -18,7 +19,6 @@ use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::key_journal::JournalTerms;
 use crate::links::leader::is_open_leader;
 use crate::node::domain_host::DomainHost;
 

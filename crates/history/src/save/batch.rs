@@ -3,28 +3,31 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use conclave_api::error::{RequestError, unavailable};
 use conclave_backup::{CHANGES_FORMAT, EncodedObject, JOURNAL_FORMAT, Manifest, OBJECT_BYTES_MAX};
+use conclave_kms::DecideError;
 use conclave_kms::journal::{UnsavedKeys, read_confirmed_object, read_unsaved};
 use conclave_proto::record::{
     ConfirmedObject, EncryptedRecord, JournalContent, JournalEntry, SavedChain,
 };
-use conclave_store::{RecordId, SavedChange, View, public};
+use conclave_seal::Keyring;
+use conclave_store::{RecordId, SavedChange, State, View, public};
 use prost::Message;
 
-use crate::hosted::HostedDomain;
-use crate::key_journal::JournalTerms;
-use crate::links::leader::is_open_leader;
+use crate::save::terms::JournalTerms;
 
 /// The records in one object. The rest of the limit is room for the last key or log entry.
 const BLOB_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize / 4;
 
 /// What a round has read from one view of the records.
-pub(super) struct Batch {
-    pub(super) terms: JournalTerms,
-    pub(super) is_base_recorded: bool,
-    pub(super) previous: ConfirmedObject,
-    pub(super) unsaved: UnsavedKeys,
+pub struct Batch {
+    /// The backups that the round can extend.
+    pub terms: JournalTerms,
+    /// Whether a node has verified and recorded such a backup.
+    pub is_base_recorded: bool,
+    /// The last confirmed object.
+    pub previous: ConfirmedObject,
+    /// The markers that the round releases.
+    pub unsaved: UnsavedKeys,
     /// The fields that all objects of the round share.
     content: JournalContent,
     /// The confirmed chain, if it is intact and `changes` continue it.
@@ -34,8 +37,22 @@ pub(super) struct Batch {
     base_index_min: u64,
 }
 
+/// The leader's records, and the changes that it still has in memory.
+pub struct LeaderState<'a, V> {
+    /// The records.
+    pub view: &'a V,
+    /// The state behind `view`.
+    pub state: &'a State,
+    /// The leader has every change after this log index.
+    pub complete_after: u64,
+    /// Those changes, oldest first.
+    pub changes: Vec<Arc<SavedChange>>,
+    /// The best known cluster time.
+    pub now_ms: u64,
+}
+
 /// The objects of a round that are still to be signed.
-pub(super) struct PlannedObjects<'a> {
+pub struct PlannedObjects<'a> {
     batch: &'a Batch,
     base: &'a Manifest,
     keys: &'a [JournalEntry],
@@ -44,33 +61,16 @@ pub(super) struct PlannedObjects<'a> {
     last: ConfirmedObject,
 }
 
-/// Frees the changes that no leader will need.
-pub(super) fn forget_saved_changes(hosted: &HostedDomain) -> Result<(), RequestError> {
-    let view = hosted.replica.view();
-    if view.changes().since(0).next().is_none() {
-        return Ok(());
-    }
-    let saved_index = match JournalTerms::read(&view)? {
-        Some(terms) => terms.read_chain(&view)?.map_or(0, |chain| chain.log_index),
-        None => view.applied().0,
-    };
-    view.changes().forget(saved_index);
-    Ok(())
-}
-
 impl Batch {
-    /// `None` unless the journal is on, and this node is the open leader. The markers begin after
-    /// the marker `after`.
-    pub(super) fn read(
-        hosted: &HostedDomain,
+    /// `None` while the journal is off. The markers begin after the marker `after`.
+    pub fn read(
+        LeaderState { view, state, complete_after, mut changes, now_ms }: LeaderState<
+            '_,
+            impl View,
+        >,
         after: Option<&RecordId>,
-    ) -> Result<Option<Self>, RequestError> {
-        if !is_open_leader(hosted) {
-            return Ok(None);
-        }
-        let now_ms = hosted.best_time_ms();
-        let view = hosted.replica.view();
-        let Some(terms) = JournalTerms::read(&view)? else { return Ok(None) };
+    ) -> Result<Option<Self>, DecideError> {
+        let Some(terms) = JournalTerms::read(view)? else { return Ok(None) };
         let mut content = JournalContent {
             format: JOURNAL_FORMAT,
             log_index: view.applied().0,
@@ -83,49 +83,54 @@ impl Batch {
         };
         if terms.base.continuous {
             content.format = CHANGES_FORMAT;
-            content.time_ms = view.state().time().0;
+            content.time_ms = state.time().0;
             content.operator_key =
-                public::read_bytes(&view, public::OPERATOR_KEY.id)?.unwrap_or_default();
+                public::read_bytes(view, public::OPERATOR_KEY.id)?.unwrap_or_default();
             content.wrapped_domain_keys =
-                public::read_bytes(&view, public::DOMAIN_KEYS.id)?.unwrap_or_default();
+                public::read_bytes(view, public::DOMAIN_KEYS.id)?.unwrap_or_default();
         }
-        let confirmed = terms.read_chain(&view)?;
+        let confirmed = terms.read_chain(view)?;
         let damage = confirmed.and_then(|chain| chain.damage);
-        let buffer = view.changes();
-        let chain =
-            confirmed.filter(|it| damage.is_none() && buffer.complete_after() <= it.log_index);
+        let chain = confirmed.filter(|it| damage.is_none() && complete_after <= it.log_index);
         let base_index_min = match chain {
             Some(chain) => chain.first_index,
-            None => buffer.complete_after().max(damage.map_or(0, |it| it.log_index + 1)),
+            None => complete_after.max(damage.map_or(0, |it| it.log_index + 1)),
         };
-        let unsaved = read_unsaved(&view, after, BLOB_BYTES_MAX);
+        changes.retain(|change| change.log_index() > chain.map_or(0, |it| it.log_index));
         Ok(Some(Self {
-            is_base_recorded: terms.is_recorded(&view)?,
+            is_base_recorded: terms.is_recorded(view)?,
             terms,
-            previous: read_confirmed_object(&view)?.unwrap_or_default(),
-            unsaved: unsaved
-                .map_err(|error| unavailable(format!("cannot read the records: {error}")))?,
+            previous: read_confirmed_object(view)?.unwrap_or_default(),
+            unsaved: read_unsaved(view, after, BLOB_BYTES_MAX)?,
             content,
             chain,
-            changes: buffer.since(chain.map_or(0, |it| it.log_index)).cloned().collect(),
+            changes,
             base_index_min,
         }))
     }
 
     /// Whether the round has nothing to write or to confirm.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.unsaved.is_empty()
             && (self.chain.is_some() || !self.terms.base.continuous)
             && !self.changes.iter().any(|change| change.is_essential())
     }
 
+    /// Signs the `content` of an object. `None` if `keyring` is outdated: a restore with the present
+    /// operator shares refuses an older identity key.
+    pub fn sign(&self, content: &JournalContent, keyring: &Keyring) -> Option<EncodedObject> {
+        let key = keyring.identity_key();
+        let is_current = *key.keys() == self.terms.operator.identity;
+        is_current.then(|| EncodedObject::new(content, |message| key.sign(message)))
+    }
+
     /// Whether `backup` can be the base of this round.
-    pub(super) fn continues(&self, backup: &Manifest) -> bool {
+    pub fn continues(&self, backup: &Manifest) -> bool {
         self.terms.accepts(backup) && backup.log_index >= self.base_index_min
     }
 
     /// Begins a new chain at `base`, unless the confirmed one goes on.
-    pub(super) fn plan_objects<'a>(&'a self, base: &'a Manifest) -> PlannedObjects<'a> {
+    pub fn plan_objects<'a>(&'a self, base: &'a Manifest) -> PlannedObjects<'a> {
         let mut last = self.previous.clone();
         if self.terms.base.continuous && self.chain.is_none() {
             last.name.clear();
@@ -147,10 +152,10 @@ impl Batch {
 
 impl PlannedObjects<'_> {
     /// `None` after the last object.
-    pub(super) fn sign_next(
+    pub fn sign_next<E>(
         &mut self,
-        hosted: &HostedDomain,
-    ) -> Result<Option<EncodedObject>, RequestError> {
+        sign: impl FnOnce(&JournalContent) -> Result<EncodedObject, E>,
+    ) -> Result<Option<EncodedObject>, E> {
         if self.keys.is_empty() && self.changes.is_empty() {
             return Ok(None);
         }
@@ -172,19 +177,13 @@ impl PlannedObjects<'_> {
             chain.time_ms = content.time_ms;
             self.changes = rest;
         }
-        let object = hosted.with_keyring(|keyring| {
-            // A restore with the present operator shares refuses an older identity key.
-            let identity = &self.batch.terms.operator.identity;
-            let keyring = keyring.filter(|it| it.identity_key().keys() == identity)?;
-            Some(EncodedObject::new(&content, |message| keyring.identity_key().sign(message)))
-        });
-        let object = object.ok_or_else(|| unavailable("this node lacks the newest keys"))?;
+        let object = sign(&content)?;
         self.last.name = object.name.to_string();
         Ok(Some(object))
     }
 
     /// The record to commit once all objects were read back.
-    pub(super) fn into_confirmation(self) -> ConfirmedObject {
+    pub fn into_confirmation(self) -> ConfirmedObject {
         self.last
     }
 }

@@ -1,0 +1,4 @@
+//! What the leader saves in the key journal.
+
+pub(crate) mod batch;
+pub(crate) mod terms;
