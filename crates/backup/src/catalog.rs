@@ -112,7 +112,7 @@ impl Repository {
 
 impl Catalog {
     /// Takes the backups oldest first.
-    fn new(mut backups: Vec<ListedBackup>) -> Self {
+    pub fn new(mut backups: Vec<ListedBackup>) -> Self {
         // The recovery time and the id of each domain's preferred backup.
         let mut latest = BTreeMap::<DomainId, (u64, String)>::new();
         for backup in &backups {
@@ -138,6 +138,12 @@ impl Catalog {
     /// oldest backup comes first. So the last backup is the one that a restore takes by default.
     pub fn backups(&self) -> &[ListedBackup] {
         &self.0
+    }
+
+    /// The backup that a restore to `until_ms` begins with: the one that it would have taken then.
+    pub fn last_before(&self, until_ms: u64) -> Option<&Manifest> {
+        let signed = self.0.iter().filter_map(|it| it.manifest.as_ref().ok());
+        signed.map(SignedManifest::unauthenticated).rfind(|it| it.checkpoint.time_ms <= until_ms)
     }
 
     /// The backup with this id.

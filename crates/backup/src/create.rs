@@ -45,8 +45,9 @@ pub struct CreatedBackup {
     /// The defects of segments from earlier backups. These segments were written again.
     pub repaired: Vec<Defect>,
     /// The recovery that began the history of the backup.
-    pub(crate) history: LastRecovery,
-    pub(crate) coverage: JournalCoverage,
+    pub history: LastRecovery,
+    /// The log indexes whose keys the backup has, in all histories.
+    pub coverage: JournalCoverage,
 }
 
 impl Repository {

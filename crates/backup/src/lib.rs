@@ -25,7 +25,6 @@
 //!   history, and the old group may go on writing backups of its own.
 //! - `create` and `retention`: add and remove backups. `shared_segments` decides what they reread.
 //! - `journal`: writes and reads the changes that are newer than a backup.
-//!   `journal_retention` decides which of them may go.
 //! - `archive`: the same storage under another location, for the audit archive.
 //!
 //! Backups need Linux. On macOS and Windows, the crate only reads an audit archive.
@@ -47,8 +46,6 @@ mod error;
 mod identity;
 #[cfg(target_os = "linux")]
 mod journal;
-#[cfg(target_os = "linux")]
-mod journal_retention;
 #[cfg(target_os = "linux")]
 mod local;
 mod location;
@@ -95,7 +92,7 @@ pub use neighbours::{archive_neighbour, directory_neighbour};
 #[cfg(target_os = "linux")]
 pub use repository::Repository;
 #[cfg(target_os = "linux")]
-pub use retention::Pruned;
+pub use retention::{BackupFacts, Fate, Pruned, Question, Retention};
 #[cfg(feature = "s3")]
 pub use s3::xml as s3_xml;
 #[cfg(target_os = "linux")]

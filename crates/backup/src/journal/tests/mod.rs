@@ -20,10 +20,10 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::create::CreatedBackup;
-use crate::journal_retention::JournalRetention;
 use crate::location::Location;
 use crate::manifest::{FORMAT, Manifest, SignedManifest, encode_manifest};
 use crate::repository::Repository;
+use crate::retention::{BackupFacts, Fate, Retention};
 
 const ORIGINAL: LastRecovery = LastRecovery { time_ms: 0, log_index: 0 };
 const RECOVERED: LastRecovery = LastRecovery { time_ms: 4, log_index: 2 * INDEX_GAP };
@@ -374,8 +374,15 @@ async fn the_objects_of_another_history_stay_with_the_backup_that_opens_them() {
     let manifest = site.add_backup(RECOVERED, 20);
     for (covered, is_needed) in [(15, true), (25, false)] {
         let new = created(manifest.clone(), RECOVERED, up_to(covered));
-        let retention = JournalRetention::read(&site.repository, &new).await.unwrap();
-        assert_eq!(retention.needs_backup(&old.id), is_needed, "covered up to {covered}");
+        let repository = &site.repository;
+        let catalog = repository.catalog().await.unwrap();
+        let own = Retention::own_objects(&new);
+        let others = repository.outline_journal(old.domain, &own).await.unwrap();
+        let mut retention =
+            Retention::new(&new, &catalog, std::num::NonZero::<usize>::MIN, others).unwrap();
+        let fate =
+            retention.decide(&repository.manifest(&old.id).await.unwrap(), BackupFacts::default());
+        assert_eq!(fate == Ok(Fate::OpensObjects), is_needed, "covered up to {covered}");
     }
     let new = created(manifest, RECOVERED, up_to(25));
     // A restore of the old backup would read the objects of both histories.

@@ -221,10 +221,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
 /// The backup that a restore would have taken at `until_ms`.
 async fn select_before(repository: &Repository, until_ms: u64) -> Result<String, CliError> {
     let catalog = repository.catalog().await?;
-    let signed = catalog.backups().iter().filter_map(|it| it.manifest.as_ref().ok());
-    let found =
-        signed.map(SignedManifest::unauthenticated).rfind(|it| it.checkpoint.time_ms <= until_ms);
-    found.map(|manifest| manifest.id.clone()).ok_or_else(|| {
+    catalog.last_before(until_ms).map(|manifest| manifest.id.clone()).ok_or_else(|| {
         CliError::NotDone(format!(
             "{} has no backup from before {}; `conclave backup list` shows how far back you can go",
             repository.location(),

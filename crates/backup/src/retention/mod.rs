@@ -1,5 +1,7 @@
 //! Deletes old backups, and the objects that no backup needs any more.
 
+mod rules;
+
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::num::NonZero;
@@ -7,11 +9,10 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 
-use crate::catalog::Catalog;
+pub use self::rules::{BackupFacts, Fate, Question, Retention};
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
-use crate::journal::JOURNAL_FOLDER;
-use crate::journal_retention::JournalRetention;
+use crate::journal::{JOURNAL_FOLDER, JournalCoverage};
 use crate::local::PARTIAL;
 use crate::manifest::{Manifest, SignedManifest};
 use crate::repository::{Repository, manifest_object};
@@ -70,9 +71,12 @@ impl Repository {
             return Err(BackupError::Superseded { location: self.location.to_string(), later });
         }
         let roots = self.roots().await?;
-        let mut journal = JournalRetention::read(self, new).await?;
+        let others =
+            self.outline_journal(new.manifest.domain, &Retention::own_objects(new)).await?;
+        let retention = Retention::new(new, &catalog, keep, others);
+        let mut retention = retention.map_err(|problem| self.location.failed(VERB, problem))?;
         let RetentionPlan { expired, staying, released, mut needed } =
-            self.plan_retention(&catalog, roots, &new.manifest, keep, &mut journal).await?;
+            self.plan_retention(roots, &new.manifest, &mut retention).await?;
         let mut objects = Vec::new();
         for &root in roots {
             objects.extend(self.list(root, "snapshots").await?);
@@ -94,10 +98,10 @@ impl Repository {
                 && let Some(signed) = self.usable_manifest(root, &id).await?
             {
                 needed.extend(signed.unauthenticated().objects());
-                journal.keep_for(&signed, &catalog);
+                retention.keep_objects_for(&signed);
             }
         }
-        let covered = journal.released_objects(self).await?;
+        let covered = self.find_released(&new.manifest, &retention).await?;
         // The store has dated the objects, and its clock may be far behind this machine's.
         let snapshot = new.manifest.snapshot_object();
         let stored_at = objects.iter().find(|(object, _)| *object == snapshot).map(|(_, at)| *at);
@@ -132,46 +136,54 @@ impl Repository {
 
     async fn plan_retention(
         &self,
-        catalog: &Catalog,
         roots: &[Root],
         new: &Manifest,
-        keep: NonZero<usize>,
-        journal: &mut JournalRetention,
+        retention: &mut Retention<'_>,
     ) -> Result<RetentionPlan, BackupError> {
         let listed = self.list_segments().await;
-        let recovery_ms = |id: &str| catalog.get(id).and_then(|backup| backup.recovery_ms);
-        let own_ms = recovery_ms(&new.id);
         let mut plan = RetentionPlan::default();
         plan.staying.insert((new.id.clone(), Root::Given));
         plan.needed.extend(new.objects());
-        let mut valid_ids = BTreeSet::from([new.id.clone()]);
         for (id, root) in self.list_manifests(roots).await?.into_iter().rev() {
             if plan.staying.contains(&(id.clone(), root)) {
                 continue;
             }
             let Some(signed) = self.usable_manifest(root, &id).await? else { continue };
-            let is_same_history = own_ms.is_some() && recovery_ms(&id) == own_ms;
-            // The copy of a kept backup under the other root stays too, and does not count.
-            if let Ok(old) = signed.authenticate(new.domain)
-                && !valid_ids.contains(&id)
-                && !journal.needs_backup(&id)
-                && (is_same_history || self.extends(new, old).await? == Some(true))
-            {
-                if valid_ids.len() < keep.get() {
-                    if !old.heals && self.verify_own_files(old, &listed).await.is_ok() {
-                        valid_ids.insert(id.clone());
+            let old = signed.unauthenticated();
+            let mut facts = BackupFacts::default();
+            let fate = loop {
+                match retention.decide(&signed, facts) {
+                    Ok(fate) => break fate,
+                    Err(Question::IsLogContinued) => {
+                        facts.is_log_continued = Some(self.extends(new, old).await?);
                     }
-                } else if !is_same_history || self.extends(new, old).await? != Some(false) {
-                    plan.released.extend(old.objects());
-                    plan.expired.push((id, root));
-                    continue;
+                    Err(Question::IsIntact) => {
+                        facts.is_intact = Some(self.verify_own_files(old, &listed).await.is_ok());
+                    }
                 }
+            };
+            if fate == Fate::Expires {
+                plan.released.extend(old.objects());
+                plan.expired.push((id, root));
+            } else {
+                plan.needed.extend(old.objects());
+                plan.staying.insert((id, root));
             }
-            plan.needed.extend(signed.unauthenticated().objects());
-            journal.keep_for(&signed, catalog);
-            plan.staying.insert((id, root));
         }
         Ok(plan)
+    }
+
+    /// The paths of the journal's objects that no staying backup needs. Another cluster may use the
+    /// same location and the same log indexes, so only the signature shows that an object is ours.
+    async fn find_released(
+        &self,
+        new: &Manifest,
+        retention: &Retention<'_>,
+    ) -> Result<BTreeSet<String>, BackupError> {
+        let Some(range) = retention.expiring_range() else { return Ok(BTreeSet::new()) };
+        let journal = self.outline_journal(new.domain, &JournalCoverage::outside(range)).await?;
+        let names = journal.objects.iter().map(|object| object.name);
+        Ok(names.filter(|it| retention.releases(it.log_index)).map(|it| it.to_string()).collect())
     }
 
     /// `None` for a file that is gone, or is no manifest.
