@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use conclave_api::error::RequestError;
 use conclave_neighbour::stderr::QueuedStderr;
 use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::findings::{FindingKind, Findings};
 
@@ -49,6 +50,31 @@ pub(crate) fn log_panics() {
             false => drop(QueuedStderr.write(format!("{panic}\n").as_bytes())),
         }
     }));
+}
+
+/// A background job whose rounds can fail. [`Tasks::run_job`] repeats them.
+pub(crate) trait Job: Send + 'static {
+    /// The subject of the finding while the rounds fail.
+    const NAME: &'static str;
+    /// The pause after a failed round.
+    const RETRY_AFTER: Duration;
+
+    /// Returns the pause before the next round.
+    fn run_round(&mut self) -> impl Future<Output = Result<Duration, JobFailure>> + Send;
+}
+
+/// Why a round of a [`Job`] has failed.
+pub(crate) struct JobFailure {
+    /// For the finding, which every client can read.
+    pub(crate) detail: String,
+    /// For the log. A store may quote the signed request in its error, so this can say more.
+    pub(crate) reason: String,
+}
+
+impl From<RequestError> for JobFailure {
+    fn from(error: RequestError) -> Self {
+        Self { detail: error.message.clone(), reason: error.message }
+    }
 }
 
 /// A group of background tasks that are cancelled together.
@@ -129,6 +155,30 @@ impl Tasks {
                 }
             },
         );
+    }
+
+    /// Runs the rounds of the job that `start` makes from a copy of `context`. Failed rounds are a
+    /// finding, and the first of them is logged. Restarts like [`Self::keep_running`].
+    pub(crate) fn run_job<C, J>(&self, context: C, start: fn(C) -> J)
+    where
+        C: Clone + Send + 'static,
+        J: Job,
+    {
+        let context = (self.findings.clone(), context, start);
+        self.keep_running(J::NAME, context, |(findings, context, start)| async move {
+            let mut job = start(context);
+            let mut is_failing = false;
+            loop {
+                let round = job.run_round().await;
+                let failure = round.as_ref().err();
+                if let Some(JobFailure { reason, .. }) = failure.filter(|_| !is_failing) {
+                    warn!(job = J::NAME, reason, "a background job has failed, and tries again");
+                }
+                is_failing = failure.is_some();
+                findings.set(FindingKind::JobFailing, J::NAME, failure.map(|it| &it.detail));
+                sleep(round.unwrap_or(J::RETRY_AFTER)).await;
+            }
+        });
     }
 
     /// Runs a single step beside a loop. A panic stays a finding until the step succeeds.
@@ -214,6 +264,31 @@ mod tests {
             }
         };
         tokio::time::timeout(Duration::from_secs(60), polls).await.expect("the condition");
+    }
+
+    struct Flaky(Arc<AtomicU64>);
+
+    impl Job for Flaky {
+        const NAME: &'static str = "flaky";
+        const RETRY_AFTER: Duration = TICK;
+
+        async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+            match self.0.load(Ordering::Relaxed) {
+                0 => Err(conclave_api::error::unavailable("down").into()),
+                _ => Ok(Duration::from_secs(3_600)),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failing_job_is_a_finding_until_a_retry_succeeds() {
+        let (tasks, _stopped) = tasks();
+        let is_up = Arc::new(AtomicU64::new(0));
+        tasks.run_job(Arc::clone(&is_up), Flaky);
+        let is_failing = || tasks.findings.subjects(FindingKind::JobFailing).contains("flaky");
+        wait_until(is_failing).await;
+        is_up.store(1, Ordering::Relaxed);
+        wait_until(|| !is_failing()).await;
     }
 
     /// Starts a loop whose first three rounds panic. Returns the number of rounds.

@@ -15,7 +15,7 @@ use crate::hosted::HostedDomain;
 use crate::links::leader::is_open_leader;
 use crate::node::Node;
 use crate::node::domain_host::DomainHost;
-use crate::tasks::Tasks;
+use crate::tasks::{Job, JobFailure, Tasks};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -28,27 +28,38 @@ impl Drop for IssuerLoop {
     }
 }
 
-pub(crate) async fn serve_issuers((DomainHost { node, hosted }, tasks): (DomainHost, Tasks)) {
-    let mut loops: BTreeMap<String, IssuerLoop> = BTreeMap::new();
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let read = if hosted.is_open() { look_up(&hosted, read_issuers) } else { Ok(Vec::new()) };
-        let failure = read.as_ref().err().map(|error| &error.message);
-        node.findings.set(FindingKind::JobFailing, "issuers", failure);
-        let Ok(issuers) = read else { continue };
+pub(crate) struct IssuerSupervisor {
+    host: DomainHost,
+    tasks: Tasks,
+    loops: BTreeMap<String, IssuerLoop>,
+}
 
+impl IssuerSupervisor {
+    pub(crate) fn new((host, tasks): (DomainHost, Tasks)) -> Self {
+        Self { host, tasks, loops: BTreeMap::new() }
+    }
+}
+
+impl Job for IssuerSupervisor {
+    const NAME: &'static str = "issuers";
+    const RETRY_AFTER: Duration = POLL_INTERVAL;
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let DomainHost { node, hosted } = &self.host;
+        let issuers = if hosted.is_open() { look_up(hosted, read_issuers)? } else { Vec::new() };
         let followed: Vec<&str> =
             issuers.iter().filter(|it| it.is_followed()).map(|it| it.name()).collect();
-        loops.retain(|name, _| followed.contains(&name.as_str()));
+        self.loops.retain(|name, _| followed.contains(&name.as_str()));
         for name in followed {
-            loops.entry(name.to_owned()).or_insert_with(|| {
-                let group = tasks.subgroup();
-                let context = (DomainHost::new(&node, &hosted), name.to_owned());
+            self.loops.entry(name.to_owned()).or_insert_with(|| {
+                let group = self.tasks.subgroup();
+                let context = (self.host.clone(), name.to_owned());
                 group.keep_running(&format!("keys of issuer {name}"), context, follow_issuer);
                 IssuerLoop(group)
             });
         }
-        update_findings(&node, &hosted, &issuers);
+        update_findings(node, hosted, &issuers);
+        Ok(POLL_INTERVAL)
     }
 }
 

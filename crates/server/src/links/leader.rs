@@ -11,10 +11,9 @@ use tokio::sync::watch;
 use super::greeter::keep_greeting;
 use super::synchronizer::{POLL_INTERVAL, keep_synchronizing};
 use crate::execute::decide::look_up;
-use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::domain_host::DomainHost;
-use crate::tasks::Tasks;
+use crate::tasks::{Job, JobFailure, Tasks};
 
 /// The interval on a follower, and in a domain without links.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,27 +33,40 @@ impl Drop for LinkLoops {
     }
 }
 
-pub(crate) async fn serve_links((host, tasks): (DomainHost, Tasks)) {
-    let DomainHost { node, hosted } = &host;
-    let mut loops = BTreeMap::new();
-    // The log index at the last reading of the links.
-    let mut read_at = None;
-    loop {
+pub(crate) struct LinkSupervisor {
+    host: DomainHost,
+    tasks: Tasks,
+    loops: BTreeMap<String, LinkLoops>,
+    /// The log index at the last reading of the links.
+    read_at: Option<u64>,
+}
+
+impl LinkSupervisor {
+    pub(crate) fn new((host, tasks): (DomainHost, Tasks)) -> Self {
+        Self { host, tasks, loops: BTreeMap::new(), read_at: None }
+    }
+}
+
+impl Job for LinkSupervisor {
+    const NAME: &'static str = "links";
+    const RETRY_AFTER: Duration = IDLE_INTERVAL;
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let DomainHost { node, hosted } = &self.host;
         let has_links = !hosted.replica.view().list(Kind::Link, None, 1).is_empty();
         if !has_links || !is_open_leader(hosted) {
-            (loops, read_at) = (BTreeMap::new(), None);
-            node.findings.clear(FindingKind::JobFailing, "links");
+            self.loops.clear();
+            self.read_at = None;
             let age = if hosted.is_open() { FOLLOWER_CONNECTION_AGE_MAX } else { Duration::ZERO };
             node.links.close_older_than(age);
-            tokio::time::sleep(IDLE_INTERVAL).await;
-            continue;
+            return Ok(IDLE_INTERVAL);
         }
         let applied = Some(*hosted.replica.applied_watch().borrow());
-        if std::mem::replace(&mut read_at, applied) != applied {
-            let failure = update_loops(&host, &tasks, &mut loops).err();
-            node.findings.set(FindingKind::JobFailing, "links", failure.map(|it| it.message));
+        if self.read_at != applied {
+            update_loops(&self.host, &self.tasks, &mut self.loops)?;
+            self.read_at = applied;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        Ok(POLL_INTERVAL)
     }
 }
 

@@ -17,8 +17,8 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::domain_host::DomainHost;
 use crate::node::link_table::{AffectedKeys, KeySurvey};
+use crate::tasks::{Job, JobFailure};
 
-const JOB: &str = "survey of keys";
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The pause after a survey, in multiples of its work. So surveys take at most 2 % of a core.
 const PAUSE_PER_WORK: u32 = 50;
@@ -29,32 +29,37 @@ const KEYS_IN_METRICS_MAX: usize = 100;
 /// The ids that fit into the detail of a finding.
 const KEYS_IN_DETAIL_MAX: usize = 8;
 
-pub(crate) async fn keep_surveying(DomainHost { node, hosted }: DomainHost) {
-    // The log index and the broken links at the start of the last complete survey.
-    let mut surveyed = None;
-    let mut work = Duration::ZERO;
-    loop {
-        sleep(INTERVAL_MIN.max(work * PAUSE_PER_WORK)).await;
-        work = Duration::ZERO;
-        if !is_open_leader(&hosted) {
-            surveyed = None;
-            publish(&node, KeySurvey::new());
-            node.findings.clear(FindingKind::JobFailing, JOB);
-            continue;
+pub(crate) struct KeySurveyor {
+    host: DomainHost,
+    /// The log index and the broken links at the start of the last complete survey.
+    surveyed: Option<(u64, BTreeSet<String>)>,
+}
+
+impl KeySurveyor {
+    pub(crate) fn new(host: DomainHost) -> Self {
+        Self { host, surveyed: None }
+    }
+}
+
+impl Job for KeySurveyor {
+    const NAME: &'static str = "survey of keys";
+    const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let DomainHost { node, hosted } = &self.host;
+        if !is_open_leader(hosted) {
+            self.surveyed = None;
+            publish(node, KeySurvey::new());
+            return Ok(INTERVAL_MIN);
         }
         let applied = *hosted.replica.applied_watch().borrow();
         let inputs = (applied, node.findings.subjects(FindingKind::LinkBroken));
-        if surveyed.as_ref() == Some(&inputs) {
-            continue;
+        let mut work = Duration::ZERO;
+        if self.surveyed.as_ref() != Some(&inputs) {
+            publish(node, survey(hosted, &inputs.1, &mut work).await?);
+            self.surveyed = Some(inputs);
         }
-        match survey(&hosted, &inputs.1, &mut work).await {
-            Ok(found) => {
-                surveyed = Some(inputs);
-                publish(&node, found);
-                node.findings.clear(FindingKind::JobFailing, JOB);
-            }
-            Err(error) => node.findings.raise(FindingKind::JobFailing, JOB, error.message),
-        }
+        Ok(INTERVAL_MIN.max(work * PAUSE_PER_WORK))
     }
 }
 

@@ -23,26 +23,26 @@ use self::activity::{SAMPLE_INTERVAL, sample_activity};
 use self::home_leader::keep_leader_at_home;
 use self::key_catalog::keep_key_catalog;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
-use self::reencrypt::run_reencryption;
+use self::reencrypt::Reencryption;
 use self::renewal::start_renewal;
-use self::scheduler::run_due_actions;
+use self::scheduler::Scheduler;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
 use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
 use crate::audit::archiver::start_archiver;
-use crate::audit::index::upkeep::keep_audit_index;
+use crate::audit::index::upkeep::IndexUpkeep;
 use crate::audit::shipping::start_shipping;
 use crate::audit_history::HISTORY_REPORT_INTERVAL;
 use crate::backup::journal::repository_check::check_repository;
-use crate::backup::journal::restore::run_key_restore;
+use crate::backup::journal::restore::KeyRestore;
 use crate::backup::journal::save::run_key_journal;
 use crate::backup::journal::scrub::scrub_repository;
 use crate::backup::schedule::run_backup_job;
 use crate::disk_space::report::watch_disk;
 use crate::hosted::HostedDomain;
-use crate::issuers::supervisor::serve_issuers;
-use crate::links::leader::serve_links;
-use crate::links::survey::keep_surveying;
+use crate::issuers::supervisor::IssuerSupervisor;
+use crate::links::leader::LinkSupervisor;
+use crate::links::survey::KeySurveyor;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
 use crate::node::domain_host::DomainHost;
@@ -65,8 +65,8 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("shares", both(), reconcile_shares);
     tasks.keep_running("hsm", both(), reconcile_hsm);
     tasks.keep_running("share check", both(), run_share_checks);
-    tasks.keep_running("re-encryption", both(), run_reencryption);
-    tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
+    tasks.run_job(both(), Reencryption::new);
+    tasks.run_job(both(), Scheduler);
     tasks.every("activity", SAMPLE_INTERVAL, both(), sample_activity);
     tasks.every("record check", record_check::INTERVAL, both(), record_check::check_records);
     tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
@@ -84,16 +84,14 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("key journal", both(), run_key_journal);
     tasks.keep_running("journal repository", both(), check_repository);
     tasks.keep_running("journal scrub", both(), scrub_repository);
-    tasks.keep_running("key restore", both(), run_key_restore);
-    tasks.keep_running("links", (both(), tasks.clone()), serve_links);
-    tasks.keep_running("issuers", (both(), tasks.clone()), serve_issuers);
-    tasks.keep_running("survey of keys", both(), keep_surveying);
+    if hosted.dir.recovered.as_ref().is_some_and(|it| !it.keys_sha256.is_empty()) {
+        tasks.run_job(both(), KeyRestore);
+    }
+    tasks.run_job((both(), tasks.clone()), LinkSupervisor::new);
+    tasks.run_job((both(), tasks.clone()), IssuerSupervisor::new);
+    tasks.run_job(both(), KeySurveyor::new);
     tasks.keep_running("key catalog", both(), keep_key_catalog);
-    tasks.keep_running(
-        "audit index",
-        (node.findings.clone(), Arc::clone(hosted)),
-        keep_audit_index,
-    );
+    tasks.run_job(Arc::clone(hosted), IndexUpkeep::new);
     start_renewal(node, hosted, tasks);
     start_shipping(node, hosted, tasks);
     start_archiver(node, hosted, tasks);

@@ -37,12 +37,11 @@ use tracing::{debug, error, info};
 
 use crate::admin::domain_key::{domain_key_due, domain_key_resource, rotate_domain_key};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
-use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::domain_host::DomainHost;
+use crate::tasks::{Job, JobFailure};
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after each step, as a multiple of the step's duration.
 const PAUSE_FACTOR: u32 = 8;
 /// The bounds prevent a busy loop, and a long sleep after a single slow commit.
@@ -54,25 +53,28 @@ const COUNTING_STEP: Duration = Duration::from_millis(1);
 /// wrapped form.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(super) async fn run_reencryption(DomainHost { node, hosted }: DomainHost) {
-    let mut phase = ReencryptionPhase::Idle;
-    let mut retired = RetiredKeyCleanup::default();
-    loop {
+pub(super) struct Reencryption {
+    host: DomainHost,
+    phase: ReencryptionPhase,
+    retired: RetiredKeyCleanup,
+}
+
+impl Reencryption {
+    pub(super) fn new(host: DomainHost) -> Self {
+        Self { host, phase: ReencryptionPhase::Idle, retired: RetiredKeyCleanup::default() }
+    }
+}
+
+impl Job for Reencryption {
+    const NAME: &'static str = "re-encryption";
+    const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
         let began = Instant::now();
-        let stepped = step(&hosted, &mut phase, &mut retired).await;
-        let failure = stepped.as_ref().err().map(|error| &error.message);
-        node.findings.set(FindingKind::JobFailing, "re-encryption", failure);
-        let pause = match stepped {
-            Ok(NextDelay::Proportional) => {
-                (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
-            }
-            Ok(NextDelay::Idle) => IDLE_INTERVAL,
-            Err(error) => {
-                debug!(reason = error.message, "re-encryption failed, trying again");
-                RETRY_INTERVAL
-            }
-        };
-        tokio::time::sleep(pause).await;
+        Ok(match step(&self.host.hosted, &mut self.phase, &mut self.retired).await? {
+            NextDelay::Proportional => (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX),
+            NextDelay::Idle => IDLE_INTERVAL,
+        })
     }
 }
 

@@ -17,18 +17,18 @@ use conclave_kms::{Caller, Request};
 use conclave_proto::seal::Approval;
 use conclave_store::{Kind, ReadError, RecordId, View};
 use prost::Message;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use crate::execute::decide::{look_up, scheduled_request};
 use crate::execute::request::commit_request;
 use crate::execute::restriction::check_restriction;
-use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::domain_host::DomainHost;
+use crate::tasks::{Job, JobFailure};
 
 /// Precise enough, because due dates are set days ahead.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The deletions of a suspended account stay due for weeks. Each poll reads them again, in short
 /// turns that leave the thread to requests.
@@ -39,19 +39,38 @@ const TURN_PAUSE: Duration = Duration::from_millis(20);
 /// deletion. The recovery may have lost a cancellation, and the old date may have passed.
 const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
 
+pub(super) struct Scheduler(pub(super) DomainHost);
+
+impl Job for Scheduler {
+    const NAME: &'static str = "scheduler";
+    const RETRY_AFTER: Duration = POLL_INTERVAL;
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let DomainHost { node, hosted } = &self.0;
+        let done = run_due_actions(node, hosted).await;
+        release_keys(node, hosted).await.map_err(|error| JobFailure {
+            detail: "keys still wait for the journal, although its mode is no longer require"
+                .into(),
+            reason: format!("cannot release the unsaved keys: {}", error.message),
+        })?;
+        done.map(|()| POLL_INTERVAL)
+    }
+}
+
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
-pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
-    let (mut after, mut failure) = (None, None);
+async fn run_due_actions(node: &Node, hosted: &HostedDomain) -> Result<(), JobFailure> {
+    let mut after = None;
+    let mut result = Ok(());
     let mut skipped = 0;
     // A rotation during a recovery would take the number of a version that the journal restores.
     while hosted.is_open()
         && !hosted.awaits_recovery_txn()
         && let Some(passed_ms) = hosted.replica.majority_time_ms()
-        && let Some(due) = first_due(&hosted, after, passed_ms)
+        && let Some(due) = first_due(hosted, after, passed_ms)
     {
         // A failed action waits for the next poll, and does not block later actions.
         after = Some(due);
-        match run_action(&node, &hosted, due, passed_ms).await {
+        match run_action(node, hosted, due, passed_ms).await {
             Ok(Some(action)) => info!(action, "scheduled action done"),
             Ok(None) => {
                 debug!(%due, "scheduled action skipped: a concurrent change, a suspension, a recovery or full disks came first");
@@ -61,16 +80,14 @@ pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
                 }
             }
             Err(error) => {
-                warn!(%due, reason = error.message, "scheduled action failed, trying again");
-                failure = Some("a rotation, an expiry or a deletion of a key is overdue");
+                result = Err(JobFailure {
+                    detail: "a rotation, an expiry or a deletion of a key is overdue".into(),
+                    reason: format!("the scheduled action {due} has failed: {}", error.message),
+                });
             }
         }
     }
-    if let Err(error) = release_keys(&node, &hosted).await {
-        warn!(reason = error.message, "the release of unsaved keys failed, trying again");
-        failure = Some("keys still wait for the journal, although its mode is no longer require");
-    }
-    node.findings.set(FindingKind::JobFailing, "scheduler", failure);
+    result
 }
 
 async fn release_keys(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {

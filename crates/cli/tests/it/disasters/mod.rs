@@ -74,7 +74,7 @@ fn a_restore_replays_the_rows_of_a_held_domain() {
 /// The rows of records and credentials come from exhaustive matches. A task has only a name.
 #[test]
 fn each_background_task_has_a_row() {
-    let start = r"(?:\.(?:keep_running|every|once|listen)|tasks\.require)\(\s*([^,]+),";
+    let start = r#"(?:(?:\.(?:keep_running|every|once|listen)|tasks\.require)\(|const NAME: &'static str =)\s*([^,;]+)[,;]"#;
     let start = Regex::new(start).unwrap();
     let mut started = BTreeSet::new();
     for (path, bytes) in read_tree(&repository().join("crates/server/src")) {

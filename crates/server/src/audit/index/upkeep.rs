@@ -5,68 +5,76 @@ use std::time::{Duration, Instant};
 
 use conclave_audit::index::{IndexError, Indexer};
 use conclave_crypto::with_wiped_stack;
-use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use crate::audit::index::host::{IndexHost, kept_entries};
-use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
+use crate::tasks::{Job, JobFailure};
 
 /// The pause between two rounds. A search reads the entries of about this time without the index.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A round starts no step after this time, so a rebuild takes about half of one processor.
 const ROUND_MAX: Duration = Duration::from_millis(100);
-const PAUSE_AFTER_DISK_ERROR: Duration = Duration::from_secs(5);
-const JOB: &str = "audit index";
 
-pub(crate) async fn keep_audit_index((findings, hosted): (Findings, Arc<HostedDomain>)) {
-    let (mut indexer, mut logged_rebuilds, mut is_failing) = (Indexer::default(), 0, false);
-    loop {
-        sleep(PAUSE).await;
+pub(crate) struct IndexUpkeep {
+    hosted: Arc<HostedDomain>,
+    indexer: Indexer,
+    logged_rebuilds: u64,
+}
+
+impl IndexUpkeep {
+    pub(crate) fn new(hosted: Arc<HostedDomain>) -> Self {
+        Self { hosted, indexer: Indexer::default(), logged_rebuilds: 0 }
+    }
+}
+
+impl Job for IndexUpkeep {
+    const NAME: &'static str = "audit index";
+    const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let hosted = Arc::clone(&self.hosted);
         hosted.wait_until_open().await;
         let rebuilds = hosted.audit_index.rebuilds();
-        if std::mem::replace(&mut logged_rebuilds, rebuilds) != rebuilds {
+        if std::mem::replace(&mut self.logged_rebuilds, rebuilds) != rebuilds {
             warn!(
                 "a file of the audit index was damaged, missing or outdated, and is rebuilt; searches stay complete. Unless this node lost power, check its disk"
             );
         }
         // The index grows from the oldest entry on, and a partial node answers no search.
-        if !hosted.replica.history().missing.is_empty() {
-            continue;
+        let has_work = |kept| self.indexer.has_work(&hosted.audit_index, &kept);
+        if !hosted.replica.history().missing.is_empty()
+            || !kept_entries(&hosted).is_ok_and(has_work)
+        {
+            return Ok(PAUSE);
         }
-        if !kept_entries(&hosted).is_ok_and(|kept| indexer.has_work(&hosted.audit_index, &kept)) {
-            continue;
-        }
-        let domain = Arc::clone(&hosted);
+        let mut indexer = std::mem::take(&mut self.indexer);
         let round = tokio::task::spawn_blocking(move || {
-            let result = with_wiped_stack(|| run_round(&mut indexer, &domain));
+            let result = with_wiped_stack(|| run_steps(&mut indexer, &hosted));
             (indexer, result)
         });
         let result;
-        (indexer, result) = match round.await.map_err(|error| error.try_into_panic()) {
+        (self.indexer, result) = match round.await.map_err(|error| error.try_into_panic()) {
             Ok(ended) => ended,
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
             // The runtime is shutting down.
-            Err(Err(_)) => return,
+            Err(Err(_)) => return Ok(Duration::MAX),
         };
         match result {
-            Ok(()) => {
-                is_failing = false;
-                findings.clear(FindingKind::JobFailing, JOB);
-            }
+            Ok(()) => {}
             Err(error @ IndexError::Disk(_)) => {
-                if !std::mem::replace(&mut is_failing, true) {
-                    warn!(%error, "check the directory audit-index in this node's data directory");
-                }
-                findings.raise(FindingKind::JobFailing, JOB, error.to_string());
-                sleep(PAUSE_AFTER_DISK_ERROR).await;
+                let reason = format!(
+                    "{error}; check the directory audit-index in this node's data directory"
+                );
+                return Err(JobFailure { detail: error.to_string(), reason });
             }
             Err(error) => debug!(%error, "the audit index waits"),
         }
+        Ok(PAUSE)
     }
 }
 
-fn run_round(indexer: &mut Indexer, hosted: &HostedDomain) -> Result<(), IndexError> {
+fn run_steps(indexer: &mut Indexer, hosted: &HostedDomain) -> Result<(), IndexError> {
     let (host, began) = (IndexHost::new(hosted), Instant::now());
     while indexer.step(&hosted.audit_index, &host)? && began.elapsed() < ROUND_MAX {}
     Ok(())

@@ -35,18 +35,15 @@ use super::{CONCURRENT_TXNS, commit_together};
 use crate::admin::domain_key::{domain_key_due, rotate_domain_key_while};
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
-use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 use crate::key_journal::RestoreOutcome;
 use crate::node::domain_host::DomainHost;
+use crate::tasks::{Job, JobFailure};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The skipped keys, and the aliases, that `conclave recover finish` names. The log names all.
 const NAMED_MAX: usize = 100;
-
-const JOB: &str = "key restore";
 
 /// The journal's part of the txn of a recovery.
 pub(crate) struct RestoreStart {
@@ -71,25 +68,26 @@ impl RestoreStart {
     }
 }
 
-/// Returns at once on a node that was never recovered.
-pub(crate) async fn run_key_restore(host: DomainHost) {
-    let DomainHost { node, hosted } = &host;
-    if hosted.dir.recovered.as_ref().is_none_or(|recovered| recovered.keys_sha256.is_empty()) {
-        return;
-    }
-    while hosted.awaits_recovery_txn() {
-        hosted.wait_until_open().await;
-        if !hosted.is_restoring_keys() {
-            sleep(POLL_INTERVAL).await;
-        } else if let Err(error) = restore_keys(&host).await {
-            error!(reason = error.message, "cannot restore the keys of the journal, trying again");
-            node.findings.raise(FindingKind::JobFailing, JOB, &error.message);
-            sleep(RETRY_INTERVAL).await;
+/// The job of a recovered node whose offline step has staged keys.
+pub(crate) struct KeyRestore(pub(crate) DomainHost);
+
+impl Job for KeyRestore {
+    const NAME: &'static str = "key restore";
+    const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let hosted = &self.0.hosted;
+        if hosted.awaits_recovery_txn() {
+            hosted.wait_until_open().await;
+            if hosted.is_restoring_keys() {
+                restore_keys(&self.0).await?;
+            }
+            return Ok(POLL_INTERVAL);
         }
-    }
-    node.findings.clear(FindingKind::JobFailing, JOB);
-    if let Err(error) = hosted.dir.delete_saved_keys() {
-        warn!(%error, "the keys of the journal are restored; delete this file by hand");
+        if let Err(error) = hosted.dir.delete_saved_keys() {
+            warn!(%error, "the keys of the journal are restored; delete this file by hand");
+        }
+        Ok(Duration::MAX)
     }
 }
 
