@@ -81,6 +81,8 @@ pub enum Bug {
     AnyMajorityPromised,
     /// `operator prove` lets operators destroy other shares that may yet count.
     OtherSharesDismissed,
+    /// A merge drops imported material that a restored primary has forgotten.
+    PendingImportDropped,
 }
 
 thread_local! {

@@ -70,6 +70,7 @@ fn combine<'s>(
         return Err(MergeError::MaterialWithheld);
     }
     let mut extra: BTreeSet<_> = keepable(own).chain(keepable(peer)).collect();
+    extra.extend(find_forgotten_import(own, header));
     extra.retain(|(_, id)| is_at_hand(id) && !Bug::LoserVersionsDropped.is_active());
     for version in content.all_versions() {
         extra.remove(&(version.number, version.id));
@@ -81,12 +82,24 @@ fn combine<'s>(
     Ok(SharedState { header: header.clone(), content: content.clone(), extra, pins })
 }
 
-/// The versions that survive a lost merge. Pending imported material does not: the primary may
-/// delete it everywhere.
+/// The versions that survive any merge. The primary may withdraw pending imported material everywhere.
 fn keepable(state: &CopyState) -> impl Iterator<Item = (u32, MaterialId)> {
     let pending = state.shared.content.pending.filter(|_| state.kind.external);
     let pending = pending.map(|version| (version.number, version.id));
     state.shared.numbered_ids().filter(move |numbered| Some(*numbered) != pending)
+}
+
+/// Our pending imported material, unless its absence from the `winner` can only mean that the primary
+/// has withdrawn it. A restored or another primary may never have known it, although the first primary
+/// has rotated to it and encrypted data.
+fn find_forgotten_import(own: &CopyState, winner: &Header) -> Option<(u32, MaterialId)> {
+    let SharedState { header, content, .. } = &own.shared;
+    let pending =
+        content.pending.filter(|it| own.kind.external && own.material.contains(&it.id))?;
+    let is_same_history = (header.epoch, header.primary) == (winner.epoch, winner.primary)
+        && own.primary_recovery_ms <= pending.created_ms;
+    let is_kept = !is_same_history && !conclave_planted_bugs::Bug::PendingImportDropped.is_active();
+    is_kept.then_some((pending.number, pending.id))
 }
 
 fn check_same_key(own: &CopyState, peer: &CopyState) -> Result<(), MergeError> {
@@ -144,6 +157,7 @@ mod tests {
                 pins: BTreeSet::new(),
             },
             material: ids.iter().map(|id| [*id; 32]).collect(),
+            primary_recovery_ms: 0,
         }
     }
 
@@ -206,6 +220,19 @@ mod tests {
         let primary = state('a', (0, 2), "ab", &[1]);
         assert_eq!(line(merge(&replica, &primary)), "a [1] [(2, 2)]");
         assert_eq!(line(merge(&imported(replica), &imported(primary))), "a [1] []");
+    }
+
+    #[test]
+    fn pending_material_that_a_restored_or_another_primary_lacks_stays() {
+        let mut replica = state('b', (0, 1), "abc", &[1, 2]);
+        replica.kind.external = true;
+        replica.shared.content.pending = replica.shared.content.versions.pop();
+        let primary = imported(state('a', (0, 2), "abc", &[1, 3]));
+        assert_eq!(line(merge(&replica, &primary)), "a [1, 3] []");
+        let promoted = imported(state('c', (1, 0), "cab", &[1]));
+        assert_eq!(line(merge(&replica, &promoted)), "c [1] [(2, 2)]");
+        replica.primary_recovery_ms = 1;
+        assert_eq!(line(merge(&replica, &primary)), "a [1, 3] [(2, 2)]");
     }
 
     #[test]

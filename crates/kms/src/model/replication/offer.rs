@@ -51,8 +51,8 @@ impl Offer {
         }
         let extra = key.extra.iter().filter_map(parse_version).map(|it| (it.number, it.id));
         let shared = SharedState { header, content, extra: extra.collect(), pins };
-        let state =
-            CopyState { holder, kind, shared, material: material.keys().copied().collect() };
+        let at_hand = material.keys().copied().collect();
+        let state = CopyState { holder, kind, shared, material: at_hand, primary_recovery_ms: 0 };
         Ok(Self { state, held, material })
     }
 

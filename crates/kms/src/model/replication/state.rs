@@ -171,6 +171,8 @@ pub(crate) struct CopyState {
     pub(crate) shared: SharedState,
     /// The material at hand: stored in our own copy, or sent by the other copy.
     pub(crate) material: BTreeSet<MaterialId>,
+    /// The last recovery in the domain of the copy's primary. Only the merge of our own copy needs it.
+    pub(crate) primary_recovery_ms: u64,
 }
 
 impl CopyState {

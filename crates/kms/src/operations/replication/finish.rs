@@ -113,7 +113,8 @@ impl FinishTask {
         Ok(match (key.map(|key| OwnCopy::of(txn, &key)), &self.answer) {
             // We have addressed this copy, so the answer needs no proof of being related.
             (Some(mut own), SyncResult::State(offer)) => {
-                let merged = merge(&own.state(txn), &offer.state).map_err(LinkRefusal::from)?;
+                let merged =
+                    merge(&own.state_to_merge(txn)?, &offer.state).map_err(LinkRefusal::from)?;
                 own.hear(txn, offer, &merged)?
             }
             (Some(mut own), SyncResult::NoCopy(_)) => own.forget(txn, &self.ticket.target)?,

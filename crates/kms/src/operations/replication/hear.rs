@@ -42,7 +42,27 @@ impl OwnCopy {
             kind: self.kind,
             shared: self.stored.shared_state(),
             material: self.stored.materials().into_keys().collect(),
+            primary_recovery_ms: 0,
         }
+    }
+
+    /// Like [`Self::state`], with all that a merge needs.
+    pub(super) fn state_to_merge(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+    ) -> Result<CopyState, DecideError> {
+        let mut state = self.state(txn);
+        if self.kind.external && self.stored.pending.is_some() {
+            let copies = self.stored.copies();
+            state.primary_recovery_ms = match copies.is_primary() {
+                true => txn.reads.theft_ms()?,
+                false => {
+                    let link = txn.reads.link(&copies.header.primary_copy().domain)?;
+                    link.and_then(|it| it.stored.peer).map_or(u64::MAX, |peer| peer.recovery_ms)
+                }
+            };
+        }
+        Ok(state)
     }
 
     /// Writes the copy and its tasks, and returns the domains that got a task.

@@ -112,7 +112,7 @@ impl NewReplica {
         };
         own.stored.copies_mut().rename_copy(copy);
         own.stored.copies_mut().former_ids = former_ids;
-        let adopted = adopt(&own.state(txn), &offer.state).map_err(LinkRefusal::from)?;
+        let adopted = adopt(&own.state_to_merge(txn)?, &offer.state).map_err(LinkRefusal::from)?;
         own.hear(txn, offer, &adopted)?;
         Ok(own)
     }

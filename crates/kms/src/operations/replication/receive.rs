@@ -82,7 +82,7 @@ impl ReadOperation for ReceiveKey {
         };
         let own = match (own, &self.create) {
             (Some(mut own), _) if own.stored.copies().copy_id == self.to => {
-                let state = own.state(txn);
+                let state = own.state_to_merge(txn)?;
                 if !is_related(&state, &offer.state) {
                     // The sender only means to tell us that it has dropped our copy, and we have
                     // dropped the sender already.
@@ -127,7 +127,8 @@ impl ReceiveKey {
         offer: &Offer,
     ) -> Result<Response, Abort> {
         if let Some(mut own) = own {
-            let (state, bare) = (own.state(txn), offer.without_material());
+            let state = own.state_to_merge(txn)?;
+            let bare = offer.without_material();
             if is_related(&state, &offer.state)
                 && let Ok(merged) = merge(&state, &bare.state)
             {
