@@ -83,6 +83,8 @@ pub enum Bug {
     OtherSharesDismissed,
     /// A merge drops imported material that a restored primary has forgotten.
     PendingImportDropped,
+    /// A primary begins its deletion when a restore has lost its replica.
+    LostReplicaCountsAsDestroyed,
 }
 
 thread_local! {

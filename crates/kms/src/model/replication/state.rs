@@ -199,6 +199,7 @@ pub(crate) struct Replication {
     pub(crate) former_ids: Vec<CopyId>,
     pub(crate) kept_version: Option<MaterialId>,
     pub(crate) lost_domains: BTreeSet<String>,
+    pub(crate) awaited: BTreeSet<CopyId>,
 }
 
 impl Replication {
@@ -220,6 +221,7 @@ impl Replication {
             former_ids: Vec::new(),
             kept_version: None,
             lost_domains: BTreeSet::new(),
+            awaited: BTreeSet::new(),
         }
     }
 
@@ -249,6 +251,7 @@ impl Replication {
             former_ids: stored.former_copy_ids.iter().copied().map(CopyId).collect(),
             kept_version: stored.kept_version.as_slice().try_into().ok(),
             lost_domains: stored.lost_domains.iter().cloned().collect(),
+            awaited: stored.awaited_copies.iter().copied().map(CopyId).collect(),
         })
     }
 
@@ -266,6 +269,7 @@ impl Replication {
             former_copy_ids: self.former_ids.iter().map(|id| id.0).collect(),
             kept_version: self.kept_version.map(Vec::from).unwrap_or_default(),
             lost_domains: self.lost_domains.iter().cloned().collect(),
+            awaited_copies: self.awaited_copies().map(|copy| copy.id.0).collect(),
         }
     }
 
@@ -297,6 +301,11 @@ impl Replication {
 
     pub(crate) fn other_copies(&self) -> impl Iterator<Item = &KeyCopy> {
         self.header.copies.iter().filter(|copy| copy.id != self.copy_id)
+    }
+
+    /// The replicas that their domains have lost while the deletion of this primary waited for them.
+    pub(crate) fn awaited_copies(&self) -> impl Iterator<Item = &KeyCopy> {
+        self.other_copies().filter(|copy| self.is_primary() && self.awaited.contains(&copy.id))
     }
 
     /// The copies that hear about a change: all others from the primary, else only the primary.

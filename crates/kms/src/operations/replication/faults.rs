@@ -14,16 +14,22 @@ pub const GIVEN_UP_TAG: &str = "conclave:given-up-replicas";
 /// active in the records, and still carry no keys.
 ///
 /// A replica looks only at its primary, which looks at all replicas. A key that is scheduled for
-/// deletion has no faults, because its copies are meant to go.
+/// deletion has no faults, because its copies are meant to go, unless it waits for a lost replica.
 pub(crate) fn find_faults(
     txn: &mut TxnBuilder<'_>,
     key: &KeyTags,
     broken: &BTreeSet<String>,
 ) -> Result<Vec<(FindingKind, String)>, DecideError> {
     let mut faults = Vec::new();
-    let Some(copies) = key.copies.as_ref().filter(|_| !key.is_scheduled_for_deletion) else {
+    let Some(copies) = &key.copies else { return Ok(faults) };
+    if key.is_scheduled_for_deletion {
+        for copy in copies.awaited_copies() {
+            if txn.reads.counts(copy)? {
+                faults.push((FindingKind::ReplicaLost, copy.domain.clone()));
+            }
+        }
         return Ok(faults);
-    };
+    }
     let primary = &copies.header.primary_copy().domain;
     if key.is_rotation_undone {
         faults.push((FindingKind::RotationUndone, primary.clone()));

@@ -25,6 +25,8 @@ enum SyncResult {
     State(Box<Offer>),
     /// The other domain has no such copy, and will not create one. Has the reason of a refusal.
     NoCopy(Option<LinkRefusal>),
+    /// The other domain has no such copy, and does not know of its end. A restore may have lost it.
+    Lost,
     /// The other domain has heard of a destruction, or has no use for the message.
     Heard,
     Failed(LinkRefusal),
@@ -47,7 +49,10 @@ impl Request {
                 true => SyncResult::NoCopy(Some(remote_refusal(name, &refusal))),
                 false => SyncResult::Failed(remote_refusal(name, &refusal)),
             },
-            Ok(SyncKeyResponse { lacks_copy: true, .. }) => SyncResult::NoCopy(None),
+            Ok(SyncKeyResponse { lacks_copy: true, has_ended_copy: true, .. }) => {
+                SyncResult::NoCopy(None)
+            }
+            Ok(SyncKeyResponse { lacks_copy: true, .. }) => SyncResult::Lost,
             Ok(SyncKeyResponse { key: None, .. }) => SyncResult::Heard,
             Ok(SyncKeyResponse { key: Some(key), .. }) => {
                 Offer::parse(ticket.key, ticket.target.clone(), &key)
@@ -67,10 +72,11 @@ impl Operation for FinishTask {
         audit.add_key_id(self.ticket.key);
         audit.put("Link", &self.ticket.target.domain);
         audit.put("Step", "answer");
-        if let SyncResult::NoCopy(refusal) = &self.answer {
+        if matches!(self.answer, SyncResult::NoCopy(_) | SyncResult::Lost) {
             audit.put("LacksCopy", "true");
-            let refusal = refusal.as_ref().map(LinkRefusal::to_string);
-            audit.put_non_empty("Refusal", &refusal.unwrap_or_default());
+        }
+        if let SyncResult::NoCopy(Some(refusal)) = &self.answer {
+            audit.put_non_empty("Refusal", &refusal.to_string());
         }
     }
 }
@@ -117,6 +123,7 @@ impl FinishTask {
                     merge(&own.state_to_merge(txn)?, &offer.state).map_err(LinkRefusal::from)?;
                 own.hear(txn, offer, &merged)?
             }
+            (Some(mut own), SyncResult::Lost) => own.miss(txn, &self.ticket.target)?,
             (Some(mut own), SyncResult::NoCopy(_)) => own.forget(txn, &self.ticket.target)?,
             _ => BTreeSet::new(),
         })

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_audit::parameters::{MATERIAL_SENT, MATERIAL_STORED};
 use conclave_proto::link::SharedKey;
+use conclave_proto::record;
 
 use super::pins::{find_binding_rules, may_cross};
 use super::save::{Audience, store_copy};
@@ -131,7 +132,8 @@ impl OwnCopy {
         // The message may be older than the news of its sender's end, or than the primary's drop of
         // our new copy. Nobody repeats such news, so we ask.
         let was_relied_on = self.old.is_some() && before.relies_on(&peer.holder);
-        if !was_relied_on && copies.relies_on(&peer.holder) {
+        let was_awaited = copies.awaited.remove(&peer.holder.id);
+        if was_awaited || !was_relied_on && copies.relies_on(&peer.holder) {
             also.push(peer.holder.clone());
         }
         let informed = Some((peer.holder.id, &peer.shared));
@@ -149,6 +151,23 @@ impl OwnCopy {
             return Ok(BTreeSet::new());
         }
         record_loss(txn, copies, gone);
+        self.store(txn, Audience::default())
+    }
+
+    /// Like [`Self::forget`], for a copy that nobody has deleted. A deletion of the primary goes on
+    /// waiting for it, because the primary may be the last copy of a key that is in use.
+    pub(super) fn miss(
+        &mut self,
+        txn: &mut TxnBuilder<'_>,
+        lost: &KeyCopy,
+    ) -> Result<BTreeSet<String>, DecideError> {
+        let is_waiting = self.stored.state() == record::KeyState::PendingReplicaDeletion
+            && !conclave_planted_bugs::Bug::LostReplicaCountsAsDestroyed.is_active();
+        let copies = self.stored.copies_mut();
+        if !(is_waiting && copies.is_primary() && copies.header.lists(lost)) {
+            return self.forget(txn, lost);
+        }
+        copies.awaited.insert(lost.id);
         self.store(txn, Audience::default())
     }
 

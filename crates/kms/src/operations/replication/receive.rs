@@ -126,6 +126,12 @@ impl ReceiveKey {
         own: Option<OwnCopy>,
         offer: &Offer,
     ) -> Result<Response, Abort> {
+        let tombstone = txn.reads.tombstone(self.key)?.map(|it| it.copy_ids);
+        // A key that was never replicated is the original copy.
+        let is_destroyed = |ids: Vec<u64>| {
+            ids.contains(&self.to.0) || ids.is_empty() && self.to == CopyId::ORIGINAL
+        };
+        let has_ended_copy = own.is_some() || tombstone.is_some_and(is_destroyed);
         if let Some(mut own) = own {
             let state = own.state_to_merge(txn)?;
             let bare = offer.without_material();
@@ -136,7 +142,11 @@ impl ReceiveKey {
             }
         }
         txn.add_parameter("LacksCopy", "true".to_owned());
-        Ok(Response::SyncKey(Box::new(SyncKeyResponse { lacks_copy: true, ..Default::default() })))
+        Ok(Response::SyncKey(Box::new(SyncKeyResponse {
+            lacks_copy: true,
+            has_ended_copy,
+            ..Default::default()
+        })))
     }
 }
 

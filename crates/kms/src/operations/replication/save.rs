@@ -46,6 +46,11 @@ pub(crate) fn save_key(
     } else if !copies.is_primary() && has_pending(&old) != has_pending(stored) {
         audience.also.push(copies.header.primary_copy().clone());
     }
+    if key.state == KeyState::PendingReplicaDeletion && stored.state != old.state {
+        // The answers drop the lost replicas.
+        audience.also.extend(copies.awaited_copies().cloned());
+        stored.copies_mut().awaited.clear();
+    }
     store_copy(txn, Some(&old), stored, audience).map(drop)
 }
 

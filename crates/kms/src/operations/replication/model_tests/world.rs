@@ -206,6 +206,13 @@ impl World {
         }
         self.drain();
         for at in 0..3 {
+            let copies = self.domains[at].key(self.key).and_then(|key| key.copies.clone());
+            if copies.is_some_and(|it| it.awaited_copies().next().is_some()) {
+                self.call(at, v1::CancelKeyDeletionRequest { key_id: self.key.to_string() });
+                self.drain();
+            }
+        }
+        for at in 0..3 {
             let key = self.domains[at].key(self.key);
             let copies = key.as_ref().and_then(|key| key.copies.as_ref());
             if copies.is_some_and(|copies| copies.is_primary_lost && !copies.is_detached()) {
