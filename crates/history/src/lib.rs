@@ -27,6 +27,6 @@ pub use restore::source::Source;
 pub use restore::summary::{JournalSummary, KeySummary, ReplaySummary, SavedEntries, SkippedKey};
 pub use save::batch::{Batch, LeaderState, PlannedObjects};
 pub use save::terms::JournalTerms;
-pub use shares::{decrypt_roots, open_backup};
+pub use shares::{decrypt_roots, open_backup, select_signers};
 pub use staged::{KeyStates, UNFIT_MATERIAL, group_keys, group_stored_keys};
 pub use takeover::{record_salvage, record_takeover};

@@ -1,8 +1,11 @@
 //! Opens records with the operator shares.
 
+use std::collections::BTreeMap;
+
 use conclave_backup::SignedManifest;
 use conclave_crypto::Key;
-use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
+use conclave_seal::operator_share::OperatorShare;
+use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress, genuine_numbers};
 use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKey, OperatorKeyRecord};
 use conclave_store::MemoryStore;
 use zeroize::Zeroizing;
@@ -31,20 +34,24 @@ pub fn open_backup(
     keyrings.find_map(Result::ok).ok_or(PlanError::NoRoot)
 }
 
-/// Combines the operator shares, and decrypts the root keys with the operator key. Shares of
-/// another generation do no harm: they may be meant for a backup that the key journal needs.
+/// Combines the operator shares, and decrypts the root keys with the operator key. Shares of other
+/// sets do no harm: they may be meant for another backup. After a restore, such a set can even have
+/// the generation of `record`.
 ///
 /// # Errors
-/// If a share is invalid, or too few are of the generation of `record`.
+/// If a share is malformed, or too few fit `record`.
 pub fn decrypt_roots(
     domain: DomainId,
     record: &OperatorKeyRecord,
     shares: &[Zeroizing<String>],
 ) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), PlanError> {
-    let mut pool = OperatorSharePool::default();
+    // While new shares are pending, the record has two generations.
+    let mut pools = BTreeMap::<_, OperatorSharePool>::new();
+    let mut wrong = None;
     let mut other_generation = None;
     for (position, share) in (1..).zip(shares) {
-        match pool.add(share, domain, record, 0) {
+        let generation = OperatorShare::from_text(share).ok().map(|it| it.generation);
+        match pools.entry(generation).or_default().add(share, domain, record, 0) {
             Ok(PoolProgress::Incomplete { .. }) => {}
             Ok(PoolProgress::Complete(operator)) => {
                 let roots = operator.unwrap_roots(domain, record);
@@ -54,6 +61,9 @@ pub fn decrypt_roots(
                     Ok((operator, roots))
                 };
             }
+            Err(reason @ PoolError::Wrong { .. }) => {
+                wrong.get_or_insert(PlanError::Share { position, reason });
+            }
             Err(reason @ PoolError::OtherGeneration { .. }) => {
                 other_generation.get_or_insert(PlanError::Share { position, reason });
             }
@@ -61,6 +71,23 @@ pub fn decrypt_roots(
             Err(reason) => return Err(PlanError::Share { position, reason }),
         }
     }
-    let threshold = record.split.threshold();
-    Err(other_generation.unwrap_or(PlanError::TooFewShares { given: pool.len(), threshold }))
+    let given = pools.values().map(OperatorSharePool::len).max().unwrap_or(0);
+    let too_few = PlanError::TooFewShares { given, threshold: record.split.threshold() };
+    Err(wrong.or(other_generation).unwrap_or(too_few))
+}
+
+/// Those of `shares` that can sign for the domain with these `records`.
+///
+/// # Errors
+/// If the record of the operator key is unreadable.
+pub fn select_signers(
+    records: &MemoryStore,
+    shares: &[Zeroizing<String>],
+) -> Result<Vec<OperatorShare>, PlanError> {
+    let domain = DomainId(*records.state().domain_id());
+    let record = OperatorKeyRecord::RECORD.read(records)?;
+    let record = record.ok_or(PlanError::NotInitialized("a readable operator key"))?;
+    let genuine =
+        shares.iter().filter(|it| !genuine_numbers([it.as_str()], domain, &record).is_empty());
+    Ok(genuine.filter_map(|text| OperatorShare::from_text(text).ok()).collect())
 }

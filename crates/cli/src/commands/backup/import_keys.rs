@@ -9,7 +9,7 @@ use clap::Args;
 use conclave_backup::{BackupError, Location, Repository};
 use conclave_client::Client;
 use conclave_crypto::sha256;
-use conclave_history::{ImportPlan, open_backup};
+use conclave_history::{ImportPlan, open_backup, select_signers};
 use conclave_kms::journal::entry_key;
 use conclave_proto::record::{JournalEntry, StagedKeys};
 use conclave_proto::seal::ImportSavedKeys;
@@ -77,8 +77,7 @@ pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError
     if asks {
         recover::confirm(&recovery::inspect(&live).await?.domain)?;
     }
-    let signers: Vec<_> =
-        shares.iter().filter_map(|text| OperatorShare::from_text(text).ok()).collect();
+    let signers = select_signers(&copy.keys, &shares)?;
     let done = app.wait("adding the keys", send_all(&client, staged, &signers)).await?;
     json["restored_keys"] = json!(done.restored_keys);
     json["restored_stored_keys"] = json!(done.restored_stored_keys);
