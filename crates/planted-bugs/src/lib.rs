@@ -85,6 +85,10 @@ pub enum Bug {
     PendingImportDropped,
     /// A primary begins its deletion when a restore has lost its replica.
     LostReplicaCountsAsDestroyed,
+    /// The tombstone of an earlier copy keeps a later copy of the key out of a salvage.
+    TombstoneHidesOtherCopies,
+    /// A salvage brings deleted material back without a word.
+    DeletedMaterialUnnamed,
 }
 
 thread_local! {

@@ -165,7 +165,7 @@ impl fmt::Display for FoundBackup {
 impl Snapshot {
     /// Whether a snapshot with keys needs the blobs of this kind.
     pub fn has_blobs_of(kind: Kind) -> bool {
-        kind < Kind::Key || KEY_KINDS.contains(&kind)
+        kind < Kind::Key || kind == Kind::Residency || KEY_KINDS.contains(&kind)
     }
 }
 

@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 
 use conclave_backup::{ChangeSpan, JournalObject};
-use conclave_crypto::SystemEntropy;
+use conclave_crypto::{Secret, SystemEntropy};
 use conclave_kms::journal::reencrypt_entry;
-use conclave_proto::record::{DomainKeys, JournalEntry, JournalRecord};
+use conclave_kms::residency::Rules;
+use conclave_proto::record::{DomainKeys, JournalEntry, JournalRecord, Residency};
 use conclave_seal::keyring::SavedDomainKeys;
 use conclave_seal::{Keyring, OperatorKeyRecord};
-use conclave_store::{MemoryStore, RecordId};
+use conclave_store::{Kind, MemoryStore, RecordId};
 use prost::Message;
 use zeroize::Zeroizing;
 
@@ -69,12 +70,24 @@ impl<'a> Keyrings<'a> {
     }
 
     /// `None` if no known key decrypts the record.
-    pub(super) fn reencrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<JournalRecord> {
+    pub(super) fn decrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<Secret> {
         let of_objects = self.of_objects.iter().rev().map(|it| it.decrypt_record(&record, blob));
         let of_backups = self.keyrings().map(|it| it.decrypt_record(&record, blob));
-        let plaintext = of_objects.chain(of_backups).find_map(Result::ok)?;
+        of_objects.chain(of_backups).find_map(Result::ok)
+    }
+
+    /// Like [`Self::decrypt_record`], and encrypts the record for the source.
+    pub(super) fn reencrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<JournalRecord> {
+        let plaintext = self.decrypt_record(record, blob)?;
         let blob = self.source.encrypt_record(&record, plaintext.expose(), &mut SystemEntropy);
         Some(JournalRecord { id: record.to_bytes().to_vec(), blob })
+    }
+
+    /// The residency rules in the encrypted `blob`, if a known key decrypts it.
+    pub(super) fn decrypt_rules(&self, blob: &[u8]) -> Option<Rules> {
+        let plaintext = self.decrypt_record(RecordId::singleton(Kind::Residency), blob)?;
+        let Residency { version, rules } = Residency::decode(plaintext.expose()).ok()?;
+        Rules::parse(version, &rules).ok()
     }
 
     /// For an object without domain keys. Tries the backup that it names, and then all others,

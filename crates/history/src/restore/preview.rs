@@ -1,10 +1,14 @@
 //! Works out what each salvaged key and stored key adds, for the statement to the operators.
 
+use std::collections::BTreeSet;
+
 use conclave_kms::journal::{RestoreEffect, StoredKeyPreview};
+use conclave_kms::residency::Rules;
 use conclave_pki::RegionName;
 use conclave_proto::record::JournalEntry;
 use conclave_seal::Keyring;
 use conclave_seal::membership::Placement;
+use conclave_store::{Kind, RecordId};
 
 use crate::error::{PlanError, UNREADABLE_KEYS};
 use crate::restore::source::Source;
@@ -20,12 +24,22 @@ pub(super) struct Preview<'a> {
     pub(super) only_adds: bool,
 }
 
+/// What the repository tells about the salvaged keys, apart from their own records.
+#[derive(Default)]
+pub(super) struct SavedContext {
+    /// The time of each entry.
+    pub(super) saved_ms: Vec<u64>,
+    /// The records of the keys and stored keys that some history has destroyed.
+    pub(super) deleted: BTreeSet<RecordId>,
+    /// The residency rules of the histories.
+    pub(super) rules: Vec<Rules>,
+}
+
 impl Preview<'_> {
-    /// `saved_ms` has the time of each entry.
     pub(super) fn add_keys(
         &self,
         entries: &[JournalEntry],
-        saved_ms: &[u64],
+        context: &SavedContext,
         summary: &mut JournalSummary,
     ) -> Result<(), PlanError> {
         let records = self.source.records;
@@ -58,8 +72,20 @@ impl Preview<'_> {
             let is_new = match restored.effect {
                 RestoreEffect::Created => true,
                 RestoreEffect::Extended => false,
-                RestoreEffect::Unchanged | RestoreEffect::Destroyed => continue,
+                RestoreEffect::Unchanged => continue,
+                RestoreEffect::Destroyed => {
+                    summary.destroyed.push(key_id);
+                    continue;
+                }
             };
+            let is_destroyed =
+                context.deleted.contains(&RecordId::new(Kind::Key, *states.id.bytes()));
+            if restored.has_deleted_material || is_new && is_destroyed {
+                summary.undeleted.push(key_id.clone());
+            }
+            let rules = restore.find_missing_rules(records, self.keyring, &context.rules);
+            let rules = Some(rules.map_err(|_| UNREADABLE_KEYS)?).filter(|it| !it.is_empty());
+            summary.missing_rules.extend(rules.map(|rules| (key_id.clone(), rules)));
             summary.missing_accounts.extend(restored.missing_account);
             summary.keys.push(KeySummary {
                 key_id,
@@ -68,11 +94,17 @@ impl Preview<'_> {
                 is_disabled: restored.is_disabled,
                 is_rotation_undone: restored.is_rotation_undone,
                 versions: restored.versions,
-                saved_ms: saved_ms[states.last_position],
+                saved_ms: context.saved_ms[states.last_position],
             });
         }
         let source_ms = self.source.time_ms;
         summary.stored_keys = stored_keys.finish(source_ms).map_err(|_| UNREADABLE_KEYS)?;
+        for id in summary.stored_keys.changed_until_ms.keys() {
+            let record = RecordId::new(Kind::StoredKey, *id.bytes());
+            if context.deleted.contains(&record) && records.state().digest(&record).is_none() {
+                summary.undeleted.push(id.to_string());
+            }
+        }
         for (id, reason) in &summary.stored_keys.skipped {
             summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
         }

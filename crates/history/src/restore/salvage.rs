@@ -11,6 +11,7 @@ use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp, pu
 use crate::error::{PlanError, UNREADABLE_KEYS};
 use crate::restore::found::{FoundBackup, KEY_KINDS};
 use crate::restore::keyrings::Keyrings;
+use crate::restore::preview::SavedContext;
 
 /// Collects the saved states of keys, oldest first.
 pub(super) struct Salvage<'a> {
@@ -20,8 +21,7 @@ pub(super) struct Salvage<'a> {
     /// The last state of each record in the history that is being read.
     latest: BTreeMap<RecordId, SavedRecord>,
     pub(super) staged: StagedKeys,
-    /// The time of each entry in `staged`.
-    pub(super) saved_ms: Vec<u64>,
+    pub(super) context: SavedContext,
     pub(super) problems: Vec<JournalProblem>,
 }
 
@@ -40,7 +40,7 @@ impl<'a> Salvage<'a> {
             own,
             latest: BTreeMap::new(),
             staged: StagedKeys::default(),
-            saved_ms: Vec::new(),
+            context: SavedContext::default(),
             problems: Vec::new(),
         }
     }
@@ -101,13 +101,17 @@ impl<'a> Salvage<'a> {
         // A destroyed key comes back disabled, and with its policy.
         let destroys_key =
             change.writes.iter().any(|it| it.record.kind() == Kind::Key && it.blob().is_none());
+        let rules = change.written_blob(RecordId::singleton(Kind::Residency));
+        self.context.rules.extend(rules.and_then(|blob| self.keyrings.decrypt_rules(blob)));
         let mut is_complete = true;
         for write in change.writes.iter().filter(|it| KEY_KINDS.contains(&it.record.kind())) {
             match &write.op {
                 WriteOp::Put { blob, parent } => {
                     is_complete &= self.put(write.record, blob, *parent, change.time.0)
                 }
-                WriteOp::Delete if destroys_key || write.record.kind() == Kind::StoredKey => {}
+                WriteOp::Delete if destroys_key || write.record.kind() == Kind::StoredKey => {
+                    self.context.deleted.insert(write.record);
+                }
                 WriteOp::Delete => _ = self.latest.remove(&write.record),
             }
         }
@@ -141,6 +145,10 @@ impl<'a> Salvage<'a> {
         self.keyrings.add_backup(backup, records)?;
         let time_ms = records.state().time().0;
         self.require_level(records.feature_level());
+        let rules = public::read_bytes(records, RecordId::singleton(Kind::Residency))?;
+        self.context.rules.extend(rules.and_then(|blob| self.keyrings.decrypt_rules(&blob)));
+        let tombstones = records.list(Kind::Tombstone, None, usize::MAX).into_iter();
+        self.context.deleted.extend(tombstones.map(|it| RecordId::new(Kind::Key, *it.id())));
         for record in KEY_KINDS.into_iter().flat_map(|kind| records.list(kind, None, usize::MAX)) {
             let has_later_state = self.latest.get(&record).is_some_and(|it| it.time_ms > time_ms);
             if has_later_state || records.digest(&record) == self.own.digest(&record) {
@@ -196,7 +204,7 @@ impl<'a> Salvage<'a> {
 
     fn push(&mut self, records: Vec<JournalRecord>, time_ms: u64) {
         self.staged.keys.push(JournalEntry { records });
-        self.saved_ms.push(time_ms);
+        self.context.saved_ms.push(time_ms);
     }
 
     fn require_level(&mut self, level: u32) {

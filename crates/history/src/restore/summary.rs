@@ -38,6 +38,12 @@ pub struct JournalSummary {
     pub stored_keys: StoredKeySummary,
     /// The keys and stored keys that the recovery cannot add.
     pub skipped: Vec<SkippedKey>,
+    /// The ids of the saved keys that stay out, because this history has destroyed them.
+    pub destroyed: Vec<String>,
+    /// The ids of the keys and stored keys that bring back something that somebody has deleted.
+    pub undeleted: Vec<String>,
+    /// For each key that gains material: the residency rules that have pinned it, and that the domain lacks.
+    pub missing_rules: BTreeMap<String, BTreeSet<String>>,
     /// The objects that cannot be used.
     pub problems: Vec<JournalProblem>,
     /// Why a repository could not be read.

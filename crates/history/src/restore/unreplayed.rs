@@ -145,10 +145,10 @@ impl<'a> Unreplayed<'a> {
         let mut salvage = Salvage::new(keyrings, preview.source.records);
         let newer: Vec<_> = self.newer.iter().map(|it| &self.backups[*it]).collect();
         salvage.read(self.journal.objects, &newer)?;
-        let Salvage { mut staged, saved_ms, problems, .. } = salvage;
+        let Salvage { mut staged, context, problems, .. } = salvage;
         summary.problems = [self.journal.problems, problems].concat();
-        summary.last_ms = saved_ms.iter().copied().max();
-        preview.add_keys(&staged.keys, &saved_ms, summary)?;
+        summary.last_ms = context.saved_ms.iter().copied().max();
+        preview.add_keys(&staged.keys, &context, summary)?;
         staged.only_adds = preview.only_adds;
         if staged.only_adds {
             drop_known_keys(&mut staged.keys, summary);

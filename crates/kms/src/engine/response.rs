@@ -48,6 +48,8 @@ pub struct RestoredKey {
     pub taken_aliases: Vec<String>,
     /// Whether some saved material does not fit the key, and so exists only in the repository.
     pub has_unfit_material: bool,
+    /// Whether the key gains imported material that somebody has deleted in some history.
+    pub has_deleted_material: bool,
 }
 
 /// How a RestoreKey or a RestoreStoredKey has changed its key.
@@ -59,7 +61,7 @@ pub enum RestoreEffect {
     Extended,
     /// The backup had all saved material.
     Unchanged,
-    /// The backup has a tombstone, which stays.
+    /// The backup has a tombstone of this copy of the key, which stays.
     Destroyed,
 }
 
@@ -74,6 +76,7 @@ impl RestoredKey {
             missing_account: None,
             taken_aliases: Vec::new(),
             has_unfit_material: false,
+            has_deleted_material: false,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The statement of what the key journal brings back in a restore, a recovery, a promotion or an import.
 
+use std::collections::BTreeSet;
+
 use conclave_analysis::change_list::{ChangeList, needs_review};
 use conclave_history::{JournalSummary, ReplaySummary};
 use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
@@ -145,6 +147,21 @@ fn describe_salvage(lines: &mut Vec<String>, journal: &JournalSummary) {
     if !undone.is_empty() {
         lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. To encrypt with the newest version, import its material again, or add their links:".into());
         add_list(lines, undone);
+    }
+    if !journal.undeleted.is_empty() {
+        lines.push("WARNING: These keys, or some of their material, come back although somebody has deleted them. If that was on purpose, delete them again:".into());
+        add_list(lines, journal.undeleted.clone());
+    }
+    if !journal.missing_rules.is_empty() {
+        lines.push("WARNING: These keys were pinned by residency rules that this domain lacks. Put the rules back first, so that they can keep the keys out of other regions:".into());
+        let line = |(key, rules): (&String, &BTreeSet<String>)| {
+            format!("{key}: {}", Vec::from_iter(rules.iter().cloned()).join(", "))
+        };
+        add_list(lines, journal.missing_rules.iter().map(line).collect());
+    }
+    if !journal.destroyed.is_empty() {
+        lines.push("These saved keys were destroyed here, and stay destroyed unless you revive them with `conclave backup import-keys --key`:".into());
+        add_list(lines, journal.destroyed.clone());
     }
     describe_stored_keys(lines, &journal.stored_keys);
     if !journal.missing_accounts.is_empty() {
@@ -299,6 +316,9 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "keys": Vec::from_iter(keys),
         "stored_keys": stored_keys,
         "missing_accounts": journal.missing_accounts,
+        "destroyed": journal.destroyed,
+        "undeleted": journal.undeleted,
+        "missing_rules": journal.missing_rules,
         "skipped": Vec::from_iter(skipped),
         "problems": Vec::from_iter(problems),
         "listing_error": journal.listing_error,

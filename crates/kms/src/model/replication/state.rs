@@ -327,6 +327,15 @@ impl Replication {
         self.copy_id = id;
     }
 
+    /// Remembers further earlier copies of this domain.
+    pub(crate) fn add_former_ids(&mut self, ids: impl Iterator<Item = CopyId>) {
+        for id in ids.filter(|id| *id != self.copy_id) {
+            if !self.former_ids.contains(&id) && self.former_ids.len() < FORMER_IDS_MAX {
+                self.former_ids.push(id);
+            }
+        }
+    }
+
     /// The ids that must never create a copy in this domain again, once this copy ends.
     pub(crate) fn used_ids(&self) -> Vec<CopyId> {
         let forgotten = (self.former_ids.len() + 1).saturating_sub(FORMER_IDS_MAX);

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use conclave_audit::annotation::policy_digest;
 use conclave_audit::parameters::{CREATED, VERSIONS_RESTORED};
+use conclave_planted_bugs::Bug;
+use conclave_proto::record;
 use conclave_seal::Keyring;
 use conclave_store::{Kind, View};
 
@@ -15,14 +17,17 @@ use super::merge::MergedKey;
 use super::restore_account::restore_account;
 use super::saved_key::SavedKey;
 use crate::engine::cache::Cache;
-use crate::engine::reads::{ALIASES_MAX, Reads, key_policy_record_id, key_record_id};
+use crate::engine::reads::{
+    ALIASES_MAX, Reads, key_policy_record_id, key_record_id, tombstone_record_id,
+};
 use crate::engine::request::{Request, RequestKind};
 use crate::engine::response::{RestoreEffect, RestoredKey};
 use crate::model::key_ref::AliasName;
 use crate::model::material::Material;
 use crate::model::records::{AliasRecord, EditableKey, KeyPolicyRecord, Rotation, new_version};
 use crate::model::refusal::journal::JournalRefusal;
-use crate::model::residency::Regions;
+use crate::model::replication::CopyId;
+use crate::model::residency::{Regions, Rules};
 use crate::model::spec::VERSIONS_MAX;
 use crate::operations::prelude::*;
 use crate::operations::replication::{check_changeable, save_key, save_new_key};
@@ -64,7 +69,7 @@ impl RestoreKey {
     /// The times of the audit entries that have made the saved key and its versions.
     pub fn change_times_ms(&self) -> BTreeSet<u64> {
         let mut times_ms = BTreeSet::new();
-        for SavedKey { key, .. } in self.older.iter().chain([&self.newest]) {
+        for key in self.states() {
             times_ms.insert(key.created_ms);
             times_ms.extend(key.all_versions().flat_map(|it| [it.created_ms, it.rotated_ms]));
         }
@@ -83,6 +88,28 @@ impl RestoreKey {
         regions: Option<&[String]>,
     ) -> Result<Result<RestoredKey, Refusal>, DecideError> {
         Ok(self.plan_offline(view, keyring, regions)?.map(|planned| planned.result))
+    }
+
+    /// The residency rules that have pinned the key, and that the domain lacks. `saved` has the rules
+    /// of the other histories.
+    ///
+    /// # Errors
+    /// [`DecideError`] if the rules cannot be read.
+    pub fn find_missing_rules(
+        &self,
+        view: &dyn View,
+        keyring: &Keyring,
+        saved: &[Rules],
+    ) -> Result<BTreeSet<String>, DecideError> {
+        let key = &self.newest.key;
+        let mut names = key.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
+        let pinning = saved.iter().flat_map(Rules::iter).filter(|it| it.pins(key.id, &key.tags));
+        names.extend(pinning.map(|rule| rule.name().to_owned()));
+        if !names.is_empty() {
+            let own = Reads::new(view, keyring, &Cache::new(), "").residency()?;
+            names.retain(|name| own.get(name).is_none());
+        }
+        Ok(names)
     }
 
     pub(super) fn id(&self) -> KeyId {
@@ -125,8 +152,10 @@ impl RestoreKey {
         let saved = &self.newest.key;
         let own = reads.key(saved.id)?;
         let mut result = RestoredKey::new(saved.id, RestoreEffect::Destroyed);
+        let mut tombstone = None;
         if own.is_none() {
-            if reads.tombstone(saved.id)?.is_some() {
+            tombstone = reads.tombstone(saved.id)?;
+            if tombstone.as_ref().is_some_and(|it| self.is_ended_by(it)) {
                 return Ok(Ok(PlannedRestore { own, merged: None, result }));
             }
             if let Some(id) = saved.account.further() {
@@ -151,6 +180,10 @@ impl RestoreKey {
         if own.is_none() && self.service().is_some() && saved.state == KeyState::Enabled {
             stored.set_state(KeyState::Enabled);
         }
+        if let Some((copies, tombstone)) = stored.copies.as_mut().zip(tombstone) {
+            copies.add_former_ids(tombstone.copy_ids.into_iter().map(CopyId));
+        }
+        result.has_deleted_material = self.gains_deleted_material(own.as_deref(), &stored);
         result.effect = match &own {
             None => RestoreEffect::Created,
             Some(own) if *own.to_stored() == *stored => RestoreEffect::Unchanged,
@@ -166,6 +199,36 @@ impl RestoreKey {
         Ok(Ok(PlannedRestore { own, merged: Some(stored), result }))
     }
 
+    /// Whether `tombstone` is about each saved copy. A domain can get a new copy of a multi-region key
+    /// after it has destroyed one, and only the other history may know of that.
+    fn is_ended_by(&self, tombstone: &record::Tombstone) -> bool {
+        let is_ended = |key: &KeyRecord| match key.copies.as_ref().map(|it| it.copy_id) {
+            None | Some(CopyId::ORIGINAL) if tombstone.copy_ids.is_empty() => true,
+            id => tombstone.copy_ids.contains(&id.unwrap_or(CopyId::ORIGINAL).0),
+        };
+        self.states().all(is_ended) || Bug::TombstoneHidesOtherCopies.is_active()
+    }
+
+    /// Whether `merged` has material that `own` lacks, and that some state shows as deleted.
+    fn gains_deleted_material(&self, own: Option<&KeyRecord>, merged: &EditableKey) -> bool {
+        let held =
+            own.into_iter().flat_map(KeyRecord::all_versions).filter(|it| it.material.is_some());
+        let held: BTreeSet<_> = held.map(|version| version.id).collect();
+        let gained = merged.materials();
+        let mut versions = self.states().chain(own).flat_map(KeyRecord::all_versions);
+        versions.any(|it| {
+            it.material.is_none()
+                && !it.is_awaited
+                && gained.contains_key(&it.id)
+                && !held.contains(&it.id)
+        }) && !Bug::DeletedMaterialUnnamed.is_active()
+    }
+
+    /// Oldest first.
+    fn states(&self) -> impl Iterator<Item = &KeyRecord> {
+        self.older.iter().chain([&self.newest]).map(|saved| &saved.key)
+    }
+
     /// The service of a managed key, whose policy never changes.
     fn service(&self) -> Option<&str> {
         self.newest.aliases.iter().find_map(|alias| AliasName::service_in(&alias.name))
@@ -179,6 +242,9 @@ impl RestoreKey {
     ) -> Result<Vec<String>, Abort> {
         let SavedKey { key, policy, aliases, .. } = &self.newest;
         restore_account(txn, &self.newest)?;
+        if txn.reads.tombstone(key.id)?.is_some() {
+            txn.delete(tombstone_record_id(key.id));
+        }
         txn.add_parameter(CREATED, "true".to_owned());
         txn.add_parameter("KeySpec", key.spec.name().to_owned());
         txn.add_parameter("KeyUsage", key.usage.name().to_owned());

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::common::encrypt;
-use crate::replication::world::{EU, IE, NAMES, World, replicate, set_primary};
+use crate::replication::world::{EU, IE, NAMES, World, replicate, schedule_deletion, set_primary};
 
 /// Linked domains, of which `eu` and `ie` have the journal in `mode`.
 fn linked(level: u32, mode: &str) -> World {
@@ -128,5 +128,28 @@ fn a_restored_replica_whose_primary_is_lost_encrypts_after_its_promotion() {
         world.remove_link(IE, EU);
         world.must(IE, set_primary(&key, IE));
         assert_eq!(world[IE].version_in_use(&key), 2);
+    });
+}
+
+#[test]
+fn the_tombstone_of_an_earlier_replica_keeps_only_that_replica_out() {
+    at_each_level(|level| {
+        let mut world = linked(level, "follow");
+        let key = world.create(v1::CreateKeyRequest::default());
+        world.replicate(EU, &key, IE);
+        let of_first = world[IE].save_keys();
+        world.must(IE, schedule_deletion(&key));
+        world.run_scheduler(IE, 31);
+        world.drain();
+        world[IE].save_keys();
+        let backup = world[IE].store.clone();
+        world.replicate(EU, &key, IE);
+        let ciphertext = world[IE].encrypt(&key, b"x");
+        let of_second = world[IE].save_keys();
+
+        assert!(restore(&mut world, IE, EU, &backup, &of_first).starts_with("Destroyed"));
+        assert!(restore(&mut world, IE, EU, &backup, &of_second).starts_with("Created"));
+        world.must(IE, enable(&key));
+        assert!(world.decrypts(IE, &ciphertext));
     });
 }
