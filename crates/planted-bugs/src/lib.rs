@@ -89,6 +89,8 @@ pub enum Bug {
     TombstoneHidesOtherCopies,
     /// A salvage brings deleted material back without a word.
     DeletedMaterialUnnamed,
+    /// A restored domain greets its linked domains before anybody has added the links again.
+    RestoredCopyDials,
 }
 
 thread_local! {

@@ -269,6 +269,13 @@ impl Roster {
         self.0.theft_ms = theft_ms;
     }
 
+    /// Notes that the recovery at [`Self::theft_ms`] is a restore. Its original may still run.
+    pub fn mark_restored(&mut self) {
+        if let Some(point) = &mut self.0.recovery_point {
+            point.restore_ms = self.0.theft_ms;
+        }
+    }
+
     /// The roster after a recovery: `survivor` alone. All others become former members. The
     /// approvals of earlier recoveries stay, because an old group may not know today's operators.
     pub fn recovered(mut self, survivor: Member, mut recovery: Vec<SignedApproval>) -> Self {

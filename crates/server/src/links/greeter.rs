@@ -55,6 +55,8 @@ pub(super) async fn keep_greeting(
         let (mut pause, mut is_connected) = (HELLO_INTERVAL, false);
         if news.link.is_removed {
             report.clear();
+        } else if !news.link.may_dial {
+            report.update(&news.link, None, None);
         } else {
             let failure = say_hello(&node, &hosted, &news.link).await.err();
             is_connected = failure.is_none();

@@ -277,6 +277,9 @@ async fn become_sole_member(
     hosted.mark_if_promoted(&before, &mut roster)?;
     roster.set_theft_ms(theft_ms);
     roster.set_recovery_point(extras.point);
+    if hosted.dir.recovered.as_ref().is_some_and(|from| from.source_raft_id == 0) {
+        roster.mark_restored();
+    }
     writes.push(roster.to_write());
     writes.extend(extras.writes);
     writes.push(Write::put(
@@ -334,6 +337,7 @@ fn recovery_extras(
         audit_size: from.audit_size,
         audit_head: from.audit_head.clone(),
         replayed_index: from.replayed.map_or(0, |replayed| replayed.log_index),
+        restore_ms: 0,
     });
     if next_level > level {
         extras.writes.push(feature_level::raise_to(next_level));

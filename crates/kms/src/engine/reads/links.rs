@@ -46,10 +46,20 @@ impl Reads<'_> {
 
     /// The Unix time in milliseconds of the last theft or recovery.
     pub(crate) fn theft_ms(&mut self) -> Result<u64, DecideError> {
+        Ok(self.members_record()?.theft_ms)
+    }
+
+    /// Whether the last theft or recovery was a restore from a backup.
+    pub(crate) fn is_restored(&mut self) -> Result<bool, DecideError> {
+        let record::Members { theft_ms, recovery_point, .. } = self.members_record()?;
+        Ok(theft_ms > 0 && recovery_point.is_some_and(|point| point.restore_ms == theft_ms))
+    }
+
+    fn members_record(&mut self) -> Result<record::Members, DecideError> {
         let record = RecordId::singleton(Kind::Members);
         self.guard(record);
         let blob = self.view.blob(&record)?.ok_or(DecideError::Vanished { record })?;
-        Ok(record::Members::decode(&blob[..]).map_err(|_| misplaced(record))?.theft_ms)
+        record::Members::decode(&blob[..]).map_err(|_| misplaced(record))
     }
 
     pub(crate) fn task(

@@ -24,6 +24,9 @@ pub struct LinkInfo {
     pub endpoints: Vec<String>,
     /// A removed link gets no greeting, and its tasks need no connection.
     pub is_removed: bool,
+    /// Whether the leader greets the other domain. After a restore, it waits for `link add`: the restore
+    /// may be a trial, and its later recovery time would make the other domain refuse the original.
+    pub may_dial: bool,
     /// Whether both sides are active, so that keys may pass.
     pub is_usable: bool,
     /// Why the link is not usable, with the next step.
@@ -54,11 +57,16 @@ pub struct TaskInfo {
 pub fn read_links(ctx: &mut RequestContext<'_>) -> Result<Vec<LinkInfo>, DecideError> {
     let mut txn = TxnBuilder::new(ctx);
     let links = txn.reads.links()?;
+    let theft_ms = txn.reads.theft_ms()?;
+    let is_restored =
+        txn.reads.is_restored()? && !conclave_planted_bugs::Bug::RestoredCopyDials.is_active();
     let info = |link: &Link| LinkInfo {
         name: link.name().to_owned(),
         approved_id: link.stored.approved_id.as_slice().try_into().ok().map(DomainId),
         endpoints: link.endpoints(),
         is_removed: link.state == LinkState::Removed,
+        may_dial: link.state != LinkState::Removed
+            && (!is_restored || link.stored.theft_ms == theft_ms),
         is_usable: link.is_usable(),
         reason: link.reason(txn.domain),
         tasks: txn.reads.unguarded_task_count(link.name()),
