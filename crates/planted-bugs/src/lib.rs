@@ -91,6 +91,8 @@ pub enum Bug {
     DeletedMaterialUnnamed,
     /// A restored domain greets its linked domains before anybody has added the links again.
     RestoredCopyDials,
+    /// The residency report takes material from another history for its own.
+    ImportLeavesNoGap,
 }
 
 thread_local! {

@@ -111,6 +111,7 @@ impl LogFacts<'_> {
         };
         let is_outdated = known_copies.iter().any(is_later);
         let gap = is_outdated.then(|| Gap::outdated_export(self.name, self.end_ms));
+        let gap = gap.or_else(|| self.keys.find_gap(key_id));
         OtherCopy { holder, holdings, gap, has_log_gap: self.has_log_gap }
     }
 }

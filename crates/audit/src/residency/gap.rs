@@ -28,7 +28,7 @@ pub enum GapKind {
     UnknownRegion,
     /// A node has no entry for its admission.
     UnexplainedNode,
-    /// A recovery may have lost entries.
+    /// A recovery may have lost entries, or a key has material from entries that the log lacks.
     Recovery,
     /// Operators have declared a node stolen.
     Theft,
@@ -53,6 +53,13 @@ impl Gap {
             "this version cannot interpret entry {index} ({action}); use the version that wrote the log"
         );
         Self { kind: GapKind::UnreadableEntry, message }
+    }
+
+    pub(super) fn restored_material(key_id: &str, index: u64) -> Self {
+        let message = format!(
+            "key {key_id} got material from a backup repository in entry {index}; this log does not show where that material has been"
+        );
+        Self { kind: GapKind::Recovery, message }
     }
 
     /// `id` tells the domain from another domain of the same name.

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conclave_planted_bugs::Bug;
 use conclave_proto::audit::Entry;
 
-use super::fields::{Moment, items};
+use super::fields::{Moment, items, number};
+use super::gap::Gap;
 use super::links::Replication;
 use crate::accounts::alias_account;
 use crate::action::AuditAction;
 use crate::aliases::AliasHistory;
-use crate::parameters::parameter;
+use crate::parameters::{CREATED, VERSIONS_RESTORED, parameter};
 
 /// The key that a caller has named is not in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +49,8 @@ pub(super) struct KeyHistory {
     /// the key, even a refused message: the material was in the message.
     pub(super) created: Option<Moment>,
     pub(super) destroyed: Option<Moment>,
+    /// The first entry in which the key has got material from a repository.
+    pub(super) restored: Option<Moment>,
     pub(super) pins: Vec<Pin>,
     pub(super) replication: Replication,
     tags: BTreeMap<String, String>,
@@ -97,12 +101,28 @@ impl Keys {
         self.change_tags(entry, at)
     }
 
-    /// Takes a `RestoreKey` that has created its key. The key began in the lost entries, so the
-    /// nodes of the old group have had it too.
+    /// Takes a `RestoreKey`. Its material can be from any other history. A new key may also have begun
+    /// in the entries that the last recovery has lost, so the nodes of the old group count too.
     pub(super) fn restore(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        let is_created = parameter(entry, CREATED).is_some();
+        if !is_created && number(entry, VERSIONS_RESTORED).unwrap_or(0) == 0 {
+            return Some(());
+        }
         let key = self.by_id.entry(key_id(entry)?.to_owned()).or_default();
+        if !Bug::ImportLeavesNoGap.is_active() {
+            key.restored.get_or_insert(at);
+        }
+        if !is_created {
+            return Some(());
+        }
         key.created = key.created.or(self.recovered_from);
+        key.destroyed = None;
         self.create(entry, at)
+    }
+
+    /// Why the log cannot tell where the key `id` has been, apart from the gaps of the whole log.
+    pub(super) fn find_gap(&self, id: &str) -> Option<Gap> {
+        Some(Gap::restored_material(id, self.by_id.get(id)?.restored?.index))
     }
 
     /// Takes an entry that can give an alias to a key, or take it away.

@@ -39,7 +39,7 @@ use report::{find_violations, judge_pin, sum_backups};
 
 use crate::action::AuditAction;
 use crate::archive::Summary;
-use crate::parameters::{COMPROMISED, CREATED, LOSSLESS, REPLICA_REGION, Step, parameter};
+use crate::parameters::{COMPROMISED, LOSSLESS, REPLICA_REGION, Step, parameter};
 
 /// The verified log of one of several linked domains.
 #[derive(Debug)]
@@ -244,9 +244,7 @@ impl DomainHistory {
                 at,
             }),
             (Some(A::CreateKey | A::MigrateKey), _) => self.keys.create(entry, at)?,
-            (Some(A::RestoreKey), _) if parameter(entry, CREATED).is_some() => {
-                self.keys.restore(entry, at)?;
-            }
+            (Some(A::RestoreKey), _) => self.keys.restore(entry, at)?,
             (Some(A::TagResource | A::UntagResource), _) => self.keys.change_tags(entry, at)?,
             (Some(A::DestroyKey), _) => self.keys.destroy(entry, at)?,
             (Some(A::CreateAlias | A::UpdateAlias | A::DeleteAlias | A::MigrateAlias), _) => {
@@ -339,10 +337,13 @@ impl DomainHistory {
         let all_ids = self.keys.by_id.keys().map(String::as_str).take_while(|_| key_id.is_none());
         for id in key_id.into_iter().chain(all_ids) {
             let others = find_copies(id, own, logs);
+            let own_gap = self.keys.find_gap(id);
+            let has_gap = logs[own].has_log_gap || own_gap.is_some();
+            gaps.extend(own_gap);
             for pin in self.keys.by_id.get(id).into_iter().flat_map(|key| &key.pins) {
                 let created = logs[own].first_index(id, logs);
                 let reaching = holders.iter().filter(|holding| holding.reaches(created));
-                pins.push(judge_pin(id, pin, reaching, &others, logs[own].has_log_gap));
+                pins.push(judge_pin(id, pin, reaching, &others, has_gap));
             }
             for copy in others {
                 gaps.extend(copy.gap.filter(|gap| !gaps.contains(gap)));

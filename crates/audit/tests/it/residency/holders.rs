@@ -134,7 +134,7 @@ fn a_key_from_the_journal_was_with_the_lost_group_too() {
          n9@c RestoreKey step=end restoredKeys=1"
     ));
     let report = history.report_key("alias/saved").unwrap();
-    assert_eq!((holders(&report).as_str(), gaps(&report)), ("n1@a n2@b n9@c", vec![Recovery]));
+    assert_eq!((holders(&report).as_str(), gaps(&report)), ("n1@a n2@b n9@c", vec![Recovery; 2]));
     assert!(history.report_key("destroyed").is_err());
 }
 
