@@ -93,6 +93,8 @@ pub enum Bug {
     RestoredCopyDials,
     /// The residency report takes material from another history for its own.
     ImportLeavesNoGap,
+    /// After a trim of the audit log, the retention keeps every backup from before a recovery.
+    TrimmedLogKeepsBackups,
 }
 
 thread_local! {

@@ -33,6 +33,8 @@ const VERB: &str = "delete old backups in";
 pub struct Pruned {
     /// The ids of the deleted backups, newest first.
     pub deleted: Vec<String>,
+    /// The ids of the backups that stay however old they are, each with the reason.
+    pub kept: Vec<(String, &'static str)>,
     /// Whether the bucket has versioning or Object Lock. Deleted backups then stay as old versions.
     pub keeps_versions: bool,
 }
@@ -42,6 +44,8 @@ pub struct Pruned {
 struct RetentionPlan {
     /// The manifests to delete, newest first.
     expired: Vec<(String, Root)>,
+    /// See [`Pruned::kept`].
+    kept: Vec<(String, &'static str)>,
     /// All other manifests that were read.
     staying: BTreeSet<(String, Root)>,
     /// The objects of the expired manifests.
@@ -75,7 +79,7 @@ impl Repository {
             self.outline_journal(new.manifest.domain, &Retention::own_objects(new)).await?;
         let retention = Retention::new(new, &catalog, keep, others);
         let mut retention = retention.map_err(|problem| self.location.failed(VERB, problem))?;
-        let RetentionPlan { expired, staying, released, mut needed } =
+        let RetentionPlan { expired, kept, staying, released, mut needed } =
             self.plan_retention(roots, &new.manifest, &mut retention).await?;
         let mut objects = Vec::new();
         for &root in roots {
@@ -125,7 +129,7 @@ impl Repository {
             }
         }
         let Some((object, error)) = refusals.first() else {
-            return Ok(Pruned { deleted, keeps_versions: self.storage.keeps_versions() });
+            return Ok(Pruned { deleted, kept, keeps_versions: self.storage.keeps_versions() });
         };
         let done = if deleted.is_empty() { "none".to_owned() } else { deleted.join(", ") };
         let count = refusals.len();
@@ -162,6 +166,7 @@ impl Repository {
                     }
                 }
             };
+            plan.kept.extend(fate.reason().map(|reason| (id.clone(), reason)));
             if fate == Fate::Expires {
                 plan.released.extend(old.objects());
                 plan.expired.push((id, root));

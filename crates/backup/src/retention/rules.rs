@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZero;
 
+use conclave_planted_bugs::Bug;
 use conclave_proto::record::LogRange;
 use conclave_replica::recovery::INDEX_GAP;
 
@@ -60,6 +61,19 @@ pub enum Fate {
     Abandoned,
     /// The backup may be deleted.
     Expires,
+}
+
+impl Fate {
+    /// Why a backup stays however old it is. `None` for the other fates.
+    pub fn reason(self) -> Option<&'static str> {
+        match self {
+            Self::OpensObjects => Some("it opens journal objects whose keys the domain may lack"),
+            Self::Abandoned => {
+                Some("it has changes or audit entries that the domain does not continue")
+            }
+            Self::Stays | Self::Expires => None,
+        }
+    }
 }
 
 impl<'a> Retention<'a> {
@@ -154,7 +168,10 @@ impl<'a> Retention<'a> {
         let is_same_history = self.is_same_history(old);
         if !(is_same_history && has_room) {
             let is_log_continued = facts.is_log_continued.ok_or(Question::IsLogContinued)?;
-            if !is_log_continued.unwrap_or(is_same_history) {
+            // A trimmed log proves nothing, but each recovery has recorded what it took over.
+            let is_covered =
+                self.new.coverage.covers(old.log_index) && !Bug::TrimmedLogKeepsBackups.is_active();
+            if !is_log_continued.unwrap_or(is_same_history || is_covered) {
                 return Ok(Fate::Abandoned);
             }
         }

@@ -235,9 +235,12 @@ impl BackupJob<'_> {
             warn!(%location, id = created.manifest.id, "backup written and verified, but no old backup is deleted while this node's clock differs from the cluster time; see `conclave doctor`");
             return Ok(());
         }
-        let Pruned { deleted, keeps_versions } =
+        let Pruned { deleted, kept, keeps_versions } =
             repository.prune(created, self.schedule.keep).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
+        for (id, reason) in kept {
+            info!(%location, id, reason, "the retention keeps this backup until you delete its manifest");
+        }
         if keeps_versions && !deleted.is_empty() {
             info!(%location, "the bucket keeps versions, so deleted backups stay until a lifecycle rule expires them");
         }

@@ -65,7 +65,7 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     let location = location.as_ref().unwrap_or(&args.to).to_string();
     let backup = Some(created.manifest.to_record(location));
     source.client.record_backup(RecordBackupRequest { backup, failure: String::new() }).await?;
-    let Pruned { deleted, keeps_versions } = match args.keep {
+    let Pruned { deleted, kept, keeps_versions } = match args.keep {
         Some(keep) => app
             .wait("deleting old backups", prune(&source.client, &repository, &created, keep))
             .await
@@ -88,6 +88,8 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     json["repaired"] = created.repaired.iter().map(ToString::to_string).collect();
     json["deleted"] = json!(deleted);
     if args.keep.is_some() {
+        json["kept"] =
+            kept.iter().map(|(id, reason)| json!({ "id": id, "reason": reason })).collect();
         json["bucket_keeps_versions"] = json!(keeps_versions);
     }
     app.show(&json, |out| {
@@ -97,6 +99,9 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
             "Wrote {} bytes to {}, and verified the backup.",
             created.written_bytes, args.to
         )?;
+        for (id, reason) in &kept {
+            writeln!(out, "Kept the backup {id} beyond --keep, because {reason}.")?;
+        }
         if !keeps_versions || deleted.is_empty() {
             return deleted.iter().try_for_each(|id| writeln!(out, "Deleted the old backup {id}."));
         }

@@ -83,7 +83,7 @@ async fn check_location(
     access: &RepositoryAccess<'_>,
     expected: &Expected,
 ) -> Duration {
-    let missing = expected.find_missing(access).await;
+    let missing = expected.find_missing(hosted, access).await;
     hosted.journal.set_lacks_repository(matches!(missing, Err(AccessError::WrongLocation { .. })));
     let problem = match missing {
         // The retention of a newer backup may have deleted what the records named.
@@ -151,20 +151,32 @@ impl Expected {
 
     async fn find_missing(
         &self,
+        hosted: &HostedDomain,
         access: &RepositoryAccess<'_>,
     ) -> Result<Option<String>, AccessError> {
         let repository = access.open_adopted().await?;
-        let Some(VerifiedBackup { id, location, .. }) = &self.backup else { return Ok(None) };
-        match repository.manifest(id).await {
+        let Some(backup) = &self.backup else { return Ok(None) };
+        let VerifiedBackup { id, location, .. } = backup;
+        let base_index = match repository.manifest(id).await {
+            Ok(_) => backup.log_index,
+            // The retention of a later backup by hand may have deleted it. The journal continues that one.
             Err(Defect::Missing { .. }) => {
-                return Ok(Some(format!(
-                    "its repository lacks the newest scheduled backup, {id} of {location}"
-                )));
+                let is_later = |index| index > backup.log_index && hosted.is_in_own_history(index);
+                let later = repository.newest_backup(hosted.known_id(), is_later).await?;
+                match later.filter(|it| it.journal.is_some_and(|base| base.starts == self.start)) {
+                    Some(later) => later.log_index,
+                    None => {
+                        return Ok(Some(format!(
+                            "its repository lacks the newest scheduled backup, {id} of {location}"
+                        )));
+                    }
+                }
             }
             Err(defect) => return Err(defect.of(id).into()),
-            Ok(_) => {}
-        }
-        let Some(object) = self.object else { return Ok(None) };
+        };
+        let Some(object) = self.object.filter(|it| it.log_index > base_index) else {
+            return Ok(None);
+        };
         let is_there = repository.has_journal_object(object).await?;
         Ok((!is_there).then(|| format!("its repository lacks the newest object, {object}")))
     }
