@@ -5,6 +5,7 @@ use std::sync::Arc;
 use conclave_proto::Feature;
 
 use crate::command::StateUpdate;
+use crate::tables::idempotency::StoredResponse;
 use crate::txn::body::CheckedEntry;
 use crate::txn::write::CheckedWrite;
 use crate::{
@@ -43,6 +44,16 @@ impl State {
         let mut effects = ApplyEffects::default();
         let update = StateUpdate { writes, uses: Vec::new(), audit };
         self.apply_update(change.revision, change.txn, update, &mut effects);
+        let table = &mut self.idempotency_keys;
+        if let Some((key, response)) = change.retry.clone()
+            && table.get(&key).is_none()
+            && table.newest().is_none_or(|newest| newest.revision < change.revision)
+        {
+            table.insert(
+                key,
+                StoredResponse { revision: change.revision, time: self.time, response },
+            );
+        }
         if change.checksum == self.checksum() { Ok(effects) } else { Err(error) }
     }
 

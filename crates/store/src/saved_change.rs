@@ -4,11 +4,14 @@
 //! Each change carries the *checksum* of the records before and after it, so a replay can be checked
 //! at any index. The checksum reveals mistakes; a signature protects against attackers.
 
+use std::sync::Arc;
+
 use conclave_audit::check_encrypted;
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_proto::store as proto;
 
 use crate::command::parse_saved_writes;
+use crate::limits::MAX_RESPONSE_BYTES;
 use crate::{Kind, LogIndex, RecordId, Revision, TimeMs, TxnId, Write, public};
 
 /// A change whose parts are within the limits of a txn.
@@ -27,6 +30,8 @@ pub struct SavedChange {
     /// The checksum after the writes.
     pub checksum: u64,
     pub(crate) txn: TxnId,
+    /// The idempotency key and the encrypted response, so that a retry after a replay has no effect.
+    pub(crate) retry: Option<([u8; 32], Arc<[u8]>)>,
 }
 
 /// How continuous backup treats the writes of a record.
@@ -72,6 +77,13 @@ impl SavedChange {
         if writes.iter().any(|write| Saving::of(&write.record) == Saving::Never) {
             return None;
         }
+        let retry = match change.response.len() {
+            0 => None,
+            1..=MAX_RESPONSE_BYTES => {
+                Some((change.idempotency_key.try_into().ok()?, change.response.into()))
+            }
+            _ => return None,
+        };
         Some(Self {
             revision: Revision { log_index: LogIndex(log_index), position },
             time: TimeMs(time_ms),
@@ -80,6 +92,7 @@ impl SavedChange {
             checksum_before: change.checksum_before,
             checksum: change.checksum,
             txn: TxnId { session, sequence },
+            retry,
         })
     }
 
@@ -99,7 +112,22 @@ impl SavedChange {
             writes: self.writes.iter().map(Write::to_proto).collect(),
             checksum_before: self.checksum_before,
             checksum: self.checksum,
+            idempotency_key: self.retry.as_ref().map(|(key, _)| key.to_vec()).unwrap_or_default(),
+            response: self
+                .retry
+                .as_ref()
+                .map(|(_, response)| response.to_vec())
+                .unwrap_or_default(),
         }
+    }
+
+    /// Whether `other` is the same txn. A leader of version 0.5 saves it without the response.
+    pub fn agrees_with(&self, other: &Self) -> bool {
+        let Self { revision, time, writes, audit, checksum_before, checksum, txn, retry } = self;
+        (revision, time, txn) == (&other.revision, &other.time, &other.txn)
+            && (checksum_before, checksum) == (&other.checksum_before, &other.checksum)
+            && (writes, audit) == (&other.writes, &other.audit)
+            && (retry.is_none() || other.retry.is_none() || *retry == other.retry)
     }
 
     /// The index of the Raft log entry.
@@ -127,6 +155,11 @@ impl SavedChange {
     /// The size in memory, which is more than that of the encoding.
     pub fn bytes(&self) -> usize {
         let blobs: usize = self.writes.iter().filter_map(Write::blob).map(<[u8]>::len).sum();
-        size_of::<Self>() + size_of_val(&*self.writes) + blobs + self.audit.ciphertext.len()
+        let response = self.retry.as_ref().map_or(0, |(_, response)| response.len());
+        size_of::<Self>()
+            + size_of_val(&*self.writes)
+            + blobs
+            + response
+            + self.audit.ciphertext.len()
     }
 }

@@ -25,6 +25,8 @@
 //!
 //! The `Bug::…` branches are deliberate faults that check the tests. Release builds exclude them.
 
+use std::sync::Arc;
+
 use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_audit::{ChainFields, Head};
 use conclave_planted_bugs::Bug;
@@ -207,7 +209,12 @@ impl State {
                     if let Some(key) = content.idempotency_key
                         && !content.response.is_empty()
                     {
-                        let response = content.response.into();
+                        let response: Arc<[u8]> = content.response.into();
+                        if let Some(change) =
+                            effects.changes.last_mut().filter(|it| it.revision == revision)
+                        {
+                            change.retry = Some((key, Arc::clone(&response)));
+                        }
                         self.idempotency_keys
                             .insert(key, StoredResponse { revision, time: self.time, response });
                     }
@@ -297,6 +304,7 @@ impl State {
                 checksum_before,
                 checksum: self.checksum(),
                 txn: id,
+                retry: None,
             });
         }
         let (time, audit_index) = (self.time, self.head.size);

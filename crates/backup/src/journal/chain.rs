@@ -84,7 +84,11 @@ impl Chain {
     fn add(&mut self, object: &JournalObject, span: &ChangeSpan) -> bool {
         let after = span.after_index.max(self.start_index);
         let last = object.name.log_index.min(self.end_index);
-        if !essential(&self.changes, after, last).eq(essential(&span.changes, after, last)) {
+        let known = || essential(&self.changes, after, last);
+        let given = || essential(&span.changes, after, last);
+        if known().count() != given().count()
+            || !known().zip(given()).all(|(a, b)| a.agrees_with(b))
+        {
             return false;
         }
         for change in span.changes.iter().filter(|it| it.log_index() > last) {
