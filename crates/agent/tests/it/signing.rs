@@ -3,6 +3,7 @@
 use aws_lc_rs::signature::{self as lc, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_proto::v1;
 use serde_json::{Value, json};
 
 use crate::common::{Transit, decode, with};
@@ -74,4 +75,25 @@ async fn old_versions_work_until_the_name_is_disabled() {
     transit.assert_refused("hmac/k/sha2-512", input, 400, "algorithm=sha2-256").await;
     transit.cluster.disable("alias/transit/k");
     transit.assert_refused("verify/k", old, 400, "Disabled").await;
+}
+
+/// A restore moves the alias back, and an import returns the later version under its own alias.
+#[tokio::test]
+async fn a_version_beyond_the_main_alias_still_verifies() {
+    for (kind, operation) in [("ecdsa-p256", "sign/k"), ("hmac", "hmac/k")] {
+        let size = if kind == "hmac" { 32 } else { 0 };
+        let before = Transit::with_key(json!({ "type": kind, "key_size": size })).await;
+        let target_key_id = before.cluster.describe("alias/transit/k").key_id;
+        before.write("keys/k/rotate", json!({})).await;
+        let input = json!({ "input": "YQ==" });
+        let signed = with(&input, before.write(operation, input.clone()).await);
+        let request =
+            v1::UpdateAliasRequest { alias_name: "alias/transit/k".into(), target_key_id };
+        before.cluster.domain.call::<v1::UpdateAliasResponse>("admin", request).unwrap();
+
+        let after = Transit::new(before.cluster.domain.clone(), "admin");
+        assert_eq!(after.write("verify/k", signed.clone()).await["valid"], true, "{kind}");
+        let unknown = serde_json::from_str(&signed.to_string().replace(":v2:", ":v3:")).unwrap();
+        after.assert_refused("verify/k", unknown, 400, "too new").await;
+    }
 }

@@ -9,7 +9,7 @@ use conclave_proto::v1::{self, KeyMetadata};
 use super::cache::ExpiringCache;
 use super::key_type::{KeyAlgorithm, KeyType};
 use crate::cluster::{CallError, Cluster};
-use crate::transit::wire::{KeyName, Result, invalid};
+use crate::transit::wire::{KeyName, Result, TransitError, invalid};
 
 /// The symmetric type that the creator has asked for. Only a label.
 pub(super) const TYPE_TAG: &str = "transit:type";
@@ -119,17 +119,34 @@ impl TransitKey {
     /// The `KeyId` for a version of a key that is not symmetric.
     pub(crate) fn version_id(&self, version: u32) -> Result<String> {
         if version > self.latest {
-            return Err(invalid(format!(
-                "version is too new: the latest version of {} is {}",
-                self.name, self.latest
-            )));
+            return Err(self.too_new());
         }
+        self.existing_data_id(version)
+    }
+
+    /// Like [`Self::version_id`], to verify or to decrypt. A restore can move the transit key's alias
+    /// back, while an import returns the later versions with their own aliases. Pass an error of the
+    /// call to [`Self::explain`].
+    pub(crate) fn existing_data_id(&self, version: u32) -> Result<String> {
         if version == self.latest {
             return Ok(self.metadata.arn.clone());
         }
         // Disabling the key behind the name stops all versions.
         self.require_enabled()?;
         Ok(self.name.version_alias(version))
+    }
+
+    /// The error for the client, after a call with `key_id` has failed.
+    pub(crate) fn explain(&self, key_id: &str, error: CallError) -> TransitError {
+        let is_later = self.name.find_version(key_id).is_some_and(|version| version > self.latest);
+        if is_later && error.is(Exception::NotFound) { self.too_new() } else { error.into() }
+    }
+
+    fn too_new(&self) -> TransitError {
+        invalid(format!(
+            "version is too new: the latest version of {} is {}",
+            self.name, self.latest
+        ))
     }
 
     pub(super) fn require_enabled(&self) -> Result<()> {

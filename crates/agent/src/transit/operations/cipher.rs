@@ -8,11 +8,11 @@ use conclave_kms::ciphertext::transit::{ASSOCIATED_DATA, CONTEXT};
 use conclave_kms::params::TRANSIT_CIPHERTEXT_BYTES_MAX;
 use conclave_proto::v1;
 
-use crate::cluster::Cluster;
+use crate::cluster::{CallError, Cluster};
 use crate::transit::keys::{KeyDirectory, TransitKey};
 use crate::transit::wire::{
-    Ciphertext, Fields, KeyName, Result, Versioned, decrypt_message, encrypt_message, invalid,
-    to_base64,
+    Ciphertext, Fields, KeyName, Result, TransitError, Versioned, decrypt_message, encrypt_message,
+    invalid, to_base64,
 };
 
 pub(crate) const RSA_ALGORITHM: &str = "RSAES_OAEP_SHA_256";
@@ -124,14 +124,16 @@ impl<'a> Cipher<'a> {
 
     pub(super) async fn decrypt(&self, text: &Versioned, pairs: Pairs) -> Result<Vec<u8>> {
         let (ciphertext_blob, encryption_context, message) = self.split(text, pairs)?;
+        let key_id = self.source_key_id(text)?;
         let request = v1::DecryptRequest {
-            key_id: self.key_id(Some(text.version))?,
+            key_id: key_id.clone(),
             ciphertext_blob,
             encryption_context,
             encryption_algorithm: self.algorithm(),
             ..Default::default()
         };
-        let plaintext = self.cluster.call(request).await?.plaintext;
+        let decrypted = self.cluster.call(request).await;
+        let plaintext = decrypted.map_err(|error| self.explain(&key_id, error))?.plaintext;
         match message {
             Some(message) => decrypt_message(&plaintext, message),
             None => Ok(plaintext),
@@ -151,9 +153,10 @@ impl<'a> Cipher<'a> {
             return self.encrypt(self.decrypt(text, pairs.clone()).await?, pairs, version).await;
         }
         let (ciphertext_blob, pairs, message) = self.split(text, pairs)?;
+        let key_id = self.source_key_id(text)?;
         let request = v1::ReEncryptRequest {
             ciphertext_blob,
-            source_key_id: self.key_id(Some(text.version))?,
+            source_key_id: key_id.clone(),
             source_encryption_context: pairs.clone(),
             source_encryption_algorithm: self.algorithm(),
             destination_key_id: self.key_id(version)?,
@@ -161,7 +164,8 @@ impl<'a> Cipher<'a> {
             destination_encryption_algorithm: self.algorithm(),
             ..Default::default()
         };
-        let blob = self.cluster.call(request).await?.ciphertext_blob;
+        let rewrapped = self.cluster.call(request).await;
+        let blob = rewrapped.map_err(|error| self.explain(&key_id, error))?.ciphertext_blob;
         match message {
             Some(message) => check_version(Ciphertext::encode_enveloped(&blob, message)?, version),
             None => self.label(blob, version),
@@ -240,6 +244,20 @@ impl<'a> Cipher<'a> {
         match &self.rsa {
             Some(key) => key.version_id(version.unwrap_or(key.latest)),
             None => Ok(self.alias.clone()),
+        }
+    }
+
+    fn source_key_id(&self, text: &Versioned) -> Result<String> {
+        match &self.rsa {
+            Some(key) => key.existing_data_id(text.version),
+            None => Ok(self.alias.clone()),
+        }
+    }
+
+    fn explain(&self, key_id: &str, error: CallError) -> TransitError {
+        match &self.rsa {
+            Some(key) => key.explain(key_id, error),
+            None => error.into(),
         }
     }
 

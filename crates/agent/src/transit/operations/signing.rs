@@ -92,7 +92,7 @@ async fn verify_signatures(
         let text = item.text("signature")?.ok_or_else(|| invalid("missing signature to verify"))?;
         let signature = scheme.decode(&text)?;
         Ok(v1::VerifyRequest {
-            key_id: key.version_id(signature.version)?,
+            key_id: key.existing_data_id(signature.version)?,
             message: scheme.parse_message(item)?,
             message_type: scheme.message_type(),
             signature: signature.bytes,
@@ -104,7 +104,7 @@ async fn verify_signatures(
         let key_id = request.key_id.clone();
         let is_valid = match cluster.call(request).await {
             Err(error) if error.is(Exception::InvalidSignature) => false,
-            result => result?.signature_valid,
+            result => result.map_err(|error| key.explain(&key_id, error))?.signature_valid,
         };
         // `false` would call a genuine signature of Vault a forgery.
         if !is_valid && scheme.allows_any_salt && is_from_vault(cluster, key_id).await? {
@@ -129,7 +129,7 @@ async fn verify_hmacs(
         let text = item.text("hmac")?.ok_or_else(|| invalid("missing hmac to verify"))?;
         let mac = Versioned::parse("hmac", &text)?;
         Ok(v1::VerifyMacRequest {
-            key_id: key.version_id(mac.version)?,
+            key_id: key.existing_data_id(mac.version)?,
             message: parse_short_input(item)?,
             mac: mac.bytes,
             mac_algorithm: algorithm.clone(),
@@ -137,9 +137,10 @@ async fn verify_hmacs(
         })
     })?;
     let perform = |request: v1::VerifyMacRequest| async move {
+        let key_id = request.key_id.clone();
         let is_valid = match cluster.call(request).await {
             Err(error) if error.is(Exception::InvalidMac) => false,
-            result => result?.mac_valid,
+            result => result.map_err(|error| key.explain(&key_id, error))?.mac_valid,
         };
         Ok(json!({ "valid": is_valid }))
     };
