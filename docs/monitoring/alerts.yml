@@ -470,6 +470,13 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavebackupjobfailing"
           summary: "The backup job of {{ $labels.instance }} fails"
           description: "Read the reason in the node's log, and check the destination in [backup]."
+      - alert: ConclaveBackupSuperseded
+        expr: max by (job) (conclave_findings{kind="backup-superseded"}) > 0
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavebackupsuperseded"
+          summary: "A restored copy of {{ $labels.job }} writes to the same backup repository"
+          description: "A restore would take that copy, and undo the later changes of this cluster. Run `conclave doctor`."
       - alert: ConclaveKeyJournalBehind
         expr: max by (job) (conclave_backup_journal_oldest_waiting_seconds unless on (job, instance) conclave_quorum_bool == 0) > 60
         for: 1m

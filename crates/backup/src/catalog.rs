@@ -83,6 +83,32 @@ impl Repository {
         Ok(backups.into_iter().map(|backup| backup.id).collect())
     }
 
+    /// The id of a backup that supersedes the history of `domain` since `recovery_ms`. `domain` is the
+    /// first id. `known` keeps what earlier calls have read, so that each manifest is read once.
+    ///
+    /// # Errors
+    /// If the listing fails.
+    pub async fn find_later_backup(
+        &self,
+        domain: DomainId,
+        recovery_ms: u64,
+        known: &mut BTreeMap<String, u64>,
+    ) -> Result<Option<String>, BackupError> {
+        let ids = self.ids().await?;
+        known.retain(|id, _| ids.contains(id));
+        for id in ids {
+            if known.contains_key(&id) {
+                continue;
+            }
+            let listed = self.read_listed(&id).await;
+            if !matches!(listed.manifest, Err(Defect::Unreadable { .. })) {
+                let own = listed.authentic().filter(|manifest| manifest.domain == domain);
+                known.insert(id, own.and_then(|manifest| manifest.recovery_ms).unwrap_or(0));
+            }
+        }
+        Ok(known.iter().rfind(|(_, found_ms)| **found_ms > recovery_ms).map(|(id, _)| id.clone()))
+    }
+
     async fn read_listed(&self, id: &str) -> ListedBackup {
         let manifest = self.manifest(id).await;
         ListedBackup { id: id.to_owned(), manifest, recovery_ms: None, superseded_by: None }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 pub(crate) struct JournalProgress {
     wants_backup: AtomicBool,
     lacks_repository: AtomicBool,
+    is_superseded: AtomicBool,
     damaged_index: AtomicU64,
     checked_start: AtomicU64,
     restore: Mutex<RestoreOutcome>,
@@ -49,6 +50,15 @@ impl JournalProgress {
 
     pub(crate) fn set_lacks_repository(&self, lacks_repository: bool) {
         self.lacks_repository.store(lacks_repository, Ordering::Relaxed);
+    }
+
+    /// Whether this node's last check has found a backup of a later history.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.is_superseded.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_superseded(&self, is_superseded: bool) {
+        self.is_superseded.store(is_superseded, Ordering::Relaxed);
     }
 
     /// Whether a backup at `log_index` is from before the last damage or gap that this node has found.

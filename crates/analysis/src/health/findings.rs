@@ -99,6 +99,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "has a failing backup job",
             "read the reason in the node's log, and check the destination in `[backup]`",
         ),
+        FindingKind::BackupSuperseded => failure(
+            "backup",
+            "shares its repository with a later history, which a restore would take",
+            "if the domain was restored or promoted on purpose, stop this cluster for good. Otherwise stop the restored copy, and remove its backups; see docs/guides/troubleshooting.md",
+        ),
         FindingKind::JournalFailing => failure(
             JOURNAL,
             "cannot save changes and new key versions",

@@ -80,6 +80,7 @@ impl HostedDomain {
         let has_backup = matches!(readiness.backup(), BackupState::Fresh | BackupState::Old);
         let restorable_until_ms =
             Some(match progress.and_then(|it| it.restorable_until_ms(known_ms)) {
+                _ if self.journal.is_superseded() => 0,
                 Some(_) if self.journal.lacks_repository() => 0,
                 Some(until_ms) => until_ms,
                 None if has_backup => readiness.backup_ms,

@@ -37,6 +37,7 @@ use crate::backup::journal::repository_check::check_repository;
 use crate::backup::journal::restore::KeyRestore;
 use crate::backup::journal::save::run_key_journal;
 use crate::backup::journal::scrub::scrub_repository;
+use crate::backup::later_history::HistoryWatch;
 use crate::backup::schedule::run_backup_job;
 use crate::disk_space::report::watch_disk;
 use crate::hosted::HostedDomain;
@@ -81,6 +82,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("former members", both(), watch_former_members);
     tasks.keep_running("backup", both(), run_backup_job);
+    tasks.run_job(both(), HistoryWatch::new);
     tasks.keep_running("key journal", both(), run_key_journal);
     tasks.keep_running("journal repository", both(), check_repository);
     tasks.keep_running("journal scrub", both(), scrub_repository);

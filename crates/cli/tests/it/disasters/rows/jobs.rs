@@ -20,7 +20,10 @@ pub(in crate::disasters) struct Job {
 pub(in crate::disasters) fn jobs() -> Vec<Job> {
     let job = |tasks: &'static [&'static str], row| Job { tasks, row };
     vec![
-        job(&["backup"], Row::new("scheduled backups", ALWAYS, |_| probe(backs_up))),
+        job(
+            &["backup", "later histories"],
+            Row::new("scheduled backups", ALWAYS, |_| probe(backs_up)),
+        ),
         job(
             &["key journal", "journal repository", "journal scrub", "key restore"],
             Row::new("the key journal", ALWAYS, |_| probe(saves_keys)),
