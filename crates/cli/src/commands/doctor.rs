@@ -137,7 +137,7 @@ fn finish(
             let summary = restart_readiness::summary(readiness, &seen.status.nodes);
             writeln!(out, "restart readiness: {}", printable(&summary))?;
             if let Some(until) = restart_readiness::describe_restorable(readiness) {
-                writeln!(out, "restorable until: {until}")?;
+                writeln!(out, "saved until: {until}")?;
             }
         }
         writeln!(out, "{counts}")

@@ -101,7 +101,7 @@ function summary({
       ? tile("Survival goal", placement.survive, goal, !placement.goal_met)
       : tile("Survival goal", "None", "The domain has no goal", false),
     tile(
-      "Restorable until",
+      "Saved until",
       utc(restorable_until_ms).slice(0, 10) || "None",
       restorable_until_ms ? `${utc(restorable_until_ms).slice(11)} UTC` : "",
       !restorable_until_ms,

@@ -202,7 +202,7 @@ async fn show_status(app: &App) -> Result<(), CliError> {
         let differs = FindingKind::JournalRepositoryDiffers.code();
         write!(out, "{}", to_text(state, problems.iter().any(|it| it.code == differs)))?;
         if let Some(until) = describe_restorable(&readiness) {
-            writeln!(out, "restorable until: {until}")?;
+            writeln!(out, "saved until: {until}")?;
         }
         for problem in &problems {
             writeln!(out, "\n{}\nNext: {}", printable(&problem.message), problem.next_step)?;
