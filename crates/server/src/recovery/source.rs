@@ -14,7 +14,7 @@ use conclave_audit::VerifierKey;
 use conclave_crypto::Key;
 use conclave_history::{PlanError, decrypt_roots};
 use conclave_kms::journal::{JournalMode, read_settings};
-use conclave_proto::record::{Domain, PublicKeys};
+use conclave_proto::record::{Domain, Member, PublicKeys};
 use conclave_replica::recovery::{self, Source, SourceContents};
 use conclave_seal::membership::{Placement, Roster};
 use conclave_seal::pool::genuine_numbers;
@@ -85,6 +85,7 @@ pub struct SourceSummary {
     pub operator_shares: u8,
     /// The limits on a recovery.
     pub terms: DomainTerms,
+    pub(super) voters: Vec<Member>,
     operator_record: Box<OperatorKeyRecord>,
 }
 
@@ -244,6 +245,7 @@ impl LockedSource {
             lost_audit_reason: contents.gap_reason.clone().unwrap_or_default(),
             records: contents.records,
             members: roster.voters().iter().map(|member| member.name.clone()).collect(),
+            voters: roster.voters().to_vec(),
             share_epoch: epochs.newest().number.0,
             operator_generation: operator.generation.0,
             operator_threshold: operator.split.threshold(),

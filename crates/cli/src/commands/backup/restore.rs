@@ -26,7 +26,9 @@ use crate::{
     app::App,
     commands::{
         operator::shares::read_or_prompt,
-        recover::{self, RecoveryFlags, journal_flags::TimeLimit, saved_keys},
+        recover::{
+            self, RecoveryFlags, journal_flags::TimeLimit, saved_keys, serving::ServingMembers,
+        },
     },
     error::CliError,
     output::printable,
@@ -208,13 +210,17 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
 
     let summary = app.wait("reading", recovery::inspect(&source)).await?;
     recovery::check_begin(config, &summary, &options)?;
-    app.show_for_review(&(report + OLD_NODES_WARNING + "\n"), !args.yes)?;
-    if !args.yes {
+    let serving = ServingMembers::find(app, config, saved.recovered()).await?;
+    let asks = serving.needs_prompt(args.yes);
+    app.show_for_review(&(report + OLD_NODES_WARNING + "\n"), asks)?;
+    serving.to_text().inspect(|warning| app.print_warning(warning));
+    if asks {
         recover::confirm(&summary.domain)?;
     }
     let created = recovery::begin(&source, &summary, config, &shares, &options);
     let created = app.wait("creating the data directory", created).await?;
-    let json = describe(recover::created_json(&created));
+    let mut json = describe(recover::created_json(&created));
+    json["serving_members"] = serving.to_json();
     app.show(&json, |out| recover::write_next_steps(out, &created, config))
 }
 

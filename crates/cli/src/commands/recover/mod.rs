@@ -14,6 +14,7 @@ pub(crate) mod journal_flags;
 mod offline;
 #[cfg(target_os = "linux")]
 pub(crate) mod saved_keys;
+pub(crate) mod serving;
 
 use clap::Subcommand;
 use conclave_proto::v1::AdmitClientsRequest;

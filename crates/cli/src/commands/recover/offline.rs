@@ -13,7 +13,7 @@ use conclave_server::recovery::{
 };
 use serde_json::{Value, json};
 
-use super::{journal_flags::JournalFlags, saved_keys};
+use super::{journal_flags::JournalFlags, saved_keys, serving::ServingMembers};
 use crate::{
     app::App,
     commands::operator::shares::read_or_prompt,
@@ -130,13 +130,16 @@ pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     }
     let journal = options.saved_keys.as_ref().map(|saved| saved.summary());
     app.print_note(&(to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal)));
-    if !args.yes {
+    let serving = ServingMembers::find(app, &args.config, &summary).await?;
+    serving.to_text().inspect(|warning| app.print_warning(warning));
+    if serving.needs_prompt(args.yes) {
         confirm(&summary.domain)?;
     }
     let created = recovery::begin(&source, &summary, &args.config, &shares, &options);
     let created = app.wait("creating the data directory", created).await?;
     let mut json = created_json(&created);
     json["recovered_from"] = to_json(&summary);
+    json["serving_members"] = serving.to_json();
     json["journal"] = json!(journal.map(saved_keys::to_json));
     app.show(&json, |out| write_next_steps(out, &created, &args.config))
 }
