@@ -50,6 +50,8 @@ pub struct SourceSummary {
     pub domain: String,
     /// The origin of the audit log, which names the cluster and the domain.
     pub origin: String,
+    /// The key that signs the audit log.
+    pub audit_key: VerifierKey,
     /// The Raft id of the disk's node. 0 for a snapshot.
     pub raft_id: u64,
     /// The log index of the snapshot, if any.
@@ -231,6 +233,7 @@ impl LockedSource {
             keys.audit_verifier.parse().map_err(|_| unreadable("a readable audit key"))?;
         Ok(SourceSummary {
             origin: key.name().to_owned(),
+            audit_key: key,
             domain_id: contents.domain_id,
             domain: domain.name,
             raft_id: self.raft_id,

@@ -100,15 +100,20 @@ impl LostChanges {
     ) -> Result<(), CliError> {
         let key = app.audit_key().unwrap_or_else(|_| backup.audit_key.clone());
         let Some(archive) = app.offline_archive(key).await? else { return Ok(()) };
-        let reading =
-            archive.visit_later_summaries(&backup.checkpoint, &backup.audit_key, |summary| {
+        let end = Expectation { size: backup.checkpoint.size, hash: backup.checkpoint.head };
+        let reading = archive.visit_later_summaries(
+            &end,
+            backup.checkpoint.time_ms,
+            &backup.audit_key,
+            |summary| {
                 self.archived_ms = self.archived_ms.max(summary.link.last_ms);
                 for (place, entry) in
                     summary.entries().filter(|(it, _)| it.index >= backup.checkpoint.size)
                 {
                     self.list((place.log_index, place.position), entry);
                 }
-            });
+            },
+        );
         Ok(app.wait("reading the audit archive", reading).await?)
     }
 

@@ -9,6 +9,7 @@
 //! 4. After `begin --hold-clients`, `admit-clients` lets the applications in.
 
 #[cfg(target_os = "linux")]
+pub(crate) mod archived_changes;
 pub(crate) mod journal_flags;
 #[cfg(target_os = "linux")]
 mod offline;

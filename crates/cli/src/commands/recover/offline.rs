@@ -13,7 +13,10 @@ use conclave_server::recovery::{
 };
 use serde_json::{Value, json};
 
-use super::{journal_flags::JournalFlags, saved_keys, serving::ServingMembers};
+use super::{
+    archived_changes::ArchivedChanges, journal_flags::JournalFlags, saved_keys,
+    serving::ServingMembers,
+};
 use crate::{
     app::App,
     commands::operator::shares::read_or_prompt,
@@ -129,7 +132,10 @@ pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
         recovery::check_begin(&args.config, &summary, &options)?;
     }
     let journal = options.saved_keys.as_ref().map(|saved| saved.summary());
-    app.print_note(&(to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal)));
+    let archived = ArchivedChanges::read(app, &summary).await;
+    let mut report = to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal);
+    report.extend(archived.as_ref().map(|it| it.to_text(journal)));
+    app.print_note(&report);
     let serving = ServingMembers::find(app, &args.config, &summary).await?;
     serving.to_text().inspect(|warning| app.print_warning(warning));
     if serving.needs_prompt(args.yes) {
@@ -139,6 +145,7 @@ pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let created = app.wait("creating the data directory", created).await?;
     let mut json = created_json(&created);
     json["recovered_from"] = to_json(&summary);
+    json["archive"] = json!(archived.map(|it| it.to_json(journal)));
     json["serving_members"] = serving.to_json();
     json["journal"] = json!(journal.map(saved_keys::to_json));
     app.show(&json, |out| write_next_steps(out, &created, &args.config))

@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use crate::app::App;
 use crate::commands::operator::shares::read_or_prompt;
 use crate::commands::recover::{self, RecoveryFlags};
-use crate::commands::recover::{journal_flags::JournalFlags, saved_keys};
+use crate::commands::recover::{
+    archived_changes::ArchivedChanges, journal_flags::JournalFlags, saved_keys,
+};
 use crate::error::CliError;
 use crate::output::printable;
 use crate::time::utc;
@@ -48,6 +50,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
         return Err(CliError::Usage(format!("{name} is no member; the members are {members}")));
     }
     let journal = args.journal.open(&args.config, &summary, &options).await?;
+    let archived = ArchivedChanges::read(app, &summary).await;
     // A person may take minutes to confirm, so the journal and the members are read again afterwards.
     let mut shown = None;
     let mut saved = None;
@@ -57,7 +60,9 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
             let read = promotion.read_saved_keys(&repositories, &shares, &journal.options);
             saved = Some(app.wait("reading the key journal", read).await?);
         }
-        let keys = saved_keys::describe_for_disk(&summary, saved.as_ref().map(|it| it.summary()));
+        let found = saved.as_ref().map(|it| it.summary());
+        let mut keys = saved_keys::describe_for_disk(&summary, found);
+        keys.extend(archived.as_ref().map(|it| it.to_text(found)));
         let survey = app.wait("asking the members", promotion.survey()).await?;
         let facts = Some((survey.verdict.clone(), keys.clone()));
         let is_unconfirmed = |silent: &[String]| silent.iter().any(|it| !switched_off.contains(it));
@@ -98,7 +103,9 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
     });
     json["members"] = survey.members.iter().map(member_json).collect();
     json["recovered_from"] = recover::to_json(&summary);
-    json["journal"] = json!(saved.map(|saved| saved_keys::to_json(saved.summary())));
+    let found = saved.as_ref().map(|it| it.summary());
+    json["journal"] = json!(found.map(saved_keys::to_json));
+    json["archive"] = json!(archived.map(|it| it.to_json(found)));
     app.show(&json, |out| {
         writeln!(out, "The old files are in {}.", old_files.display())?;
         recover::write_next_steps(out, &created, &args.config)

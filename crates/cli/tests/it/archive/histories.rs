@@ -206,3 +206,22 @@ fn exports_continue_across_a_new_audit_key_and_an_old_backup_brings_the_old_key_
     assert_eq!(site.cluster.status().unwrap()["audit_verifier_key"], old_key);
     site.assert_whole();
 }
+
+#[test]
+#[ignore = "long: sustained load"]
+fn a_recovery_from_an_old_disk_lists_the_archived_changes_that_it_undoes() {
+    let mut site = ArchiveSite::start(1);
+    let node = site.cluster.node("n1").clone();
+    site.cluster.terminate("n1");
+    copy_tree(&node.data_dir, &site.path("disk"));
+    site.cluster.restart("n1");
+    site.cluster.unseal("n1");
+    site.call("key create --alias leaked");
+    site.call("key disable leaked");
+    site.wait_until_archived(site.fill_segment());
+    site.cluster.kill("n1");
+    fs::remove_dir_all(&node.data_dir).unwrap();
+    let line = format!("recover begin --yes --data-dir disk --audit-archive {}", site.location);
+    let begun = json(site.command(&line, SHARES).arg("--config").arg(&node.config)).unwrap();
+    assert!(begun["archive"]["undone"].to_string().contains("DisableKey"), "{begun}");
+}

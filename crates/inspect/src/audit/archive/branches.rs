@@ -11,7 +11,7 @@ use conclave_audit::archive::{
 };
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::parameters::parameter;
-use conclave_audit::{Checkpoint, Hash, Head, VerifierKey};
+use conclave_audit::{Checkpoint, Expectation, Hash, Head, VerifierKey};
 use conclave_proto::audit::Outcome;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
@@ -131,26 +131,28 @@ impl BranchFinder {
 
 impl Archive {
     /// Gives `visit` the summaries that continue the log from `point` on, in every history, each
-    /// after its predecessor. `key` has signed `point`, and counts beside the archive's own key.
+    /// after its predecessor. `point` has a chain hash, and is from `time_ms`. `key` is the audit key of
+    /// that time, and counts beside the archive's own key.
     pub async fn visit_later_summaries(
         &self,
-        point: &Checkpoint,
+        point: &Expectation,
+        time_ms: u64,
         key: &VerifierKey,
         mut visit: impl FnMut(&Summary),
     ) -> Result<(), InspectError> {
         let keys = [key.clone(), self.key.clone()];
-        let first_day = day_folder(SUMMARIES_FOLDER, point.time_ms.saturating_sub(HOUR_MS));
+        let first_day = day_folder(SUMMARIES_FOLDER, time_ms.saturating_sub(HOUR_MS));
         let days = self.files.list_days(SUMMARIES_FOLDER).await?;
         if days.is_empty() {
             return Err(InspectError::NotDone(format!("{} has no summaries", self.files)));
         }
-        let mut reached = HashSet::from([point.head]);
+        let mut reached = HashSet::from([point.hash]);
         for day in days.iter().filter(|day| **day >= first_day) {
             let mut summaries = self.signed_summaries(day, &keys).await?;
             while let Some(summary) = summaries.try_next().await? {
                 let mut continues = reached.contains(&summary.file.header.start.hash);
                 if !continues && summary.link.entries.contains(&point.size) {
-                    self.visit_entries(&summary, |_, entry| continues |= entry.hash == point.head)
+                    self.visit_entries(&summary, |_, entry| continues |= entry.hash == point.hash)
                         .await?;
                 }
                 if continues && reached.insert(summary.file.end.hash) {
