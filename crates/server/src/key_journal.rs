@@ -97,6 +97,7 @@ impl JournalProgress {
 pub(crate) fn read_journal_status(view: &impl View) -> Result<JournalStatus, ReadError> {
     let backlog = read_backlog(view)?;
     let settings = read_settings(view)?;
+    let confirmed = read_confirmed_object(view)?.unwrap_or_default();
     Ok(JournalStatus {
         mode: settings.mode.name().to_owned(),
         starts: settings.starts,
@@ -104,7 +105,8 @@ pub(crate) fn read_journal_status(view: &impl View) -> Result<JournalStatus, Rea
         waiting_keys: backlog.keys,
         blocked_keys: backlog.blocked_keys,
         oldest_waiting_ms: backlog.oldest_ms.unwrap_or_default(),
-        last_saved_ms: read_confirmed_object(view)?.map_or(0, |object| object.confirmed_ms),
+        last_saved_ms: confirmed.confirmed_ms,
+        last_object: confirmed.name,
         awaits_backup: match JournalTerms::read(view)? {
             Some(terms) => !terms.is_recorded(view)?,
             None => false,

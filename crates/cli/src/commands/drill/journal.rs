@@ -1,6 +1,7 @@
 //! The part of a restore drill that proves the key journal: the restored node must decrypt a live
 //! ciphertext under the newest key that it can have only from the journal.
 
+use conclave_backup::{Manifest, ObjectName, Repository};
 use conclave_client::{Client, ClientError};
 use conclave_history::JournalSummary;
 use conclave_kms::journal::JournalMode;
@@ -30,6 +31,24 @@ pub(super) fn require_intact(summary: &JournalSummary) -> Result<(), CliError> {
         true => Ok(()),
         false => Err(CliError::NotDone(problems.join("; "))),
     }
+}
+
+/// Says what a drill does not test if `repository` lacks the live cluster's last object. That may be a
+/// copy from a minute ago, so the drill goes on.
+pub(super) async fn describe_missing_end(
+    repository: &Repository,
+    backup: &Manifest,
+    last_object: Option<ObjectName>,
+) -> Result<Option<String>, CliError> {
+    let Some(name) = last_object.filter(|it| it.log_index > backup.log_index) else {
+        return Ok(None);
+    };
+    if repository.has_journal_object(name).await? {
+        return Ok(None);
+    }
+    Ok(Some(format!(
+        "NOT TESTED: the live cluster has saved changes up to {name}, which this location lacks; a restore from here would lose the latest ones"
+    )))
 }
 
 impl JournalProbe {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_analysis::drill::{Check, Report, Span, Verdict};
-use conclave_backup::{DownloadedBackup, Manifest, Repository};
+use conclave_backup::{DownloadedBackup, Manifest, ObjectName, Repository};
 use conclave_client::Client;
 use conclave_history::{JournalOptions, open_backup};
 use conclave_proto::Exception;
@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 
 use super::args::RestoreArgs;
 use super::canary::canary_alias;
-use super::journal::{JournalProbe, require_intact};
+use super::journal::{JournalProbe, describe_missing_end, require_intact};
 use super::probe::Probe;
 use super::publish::{Publisher, new_report};
 use super::sandbox::Sandbox;
@@ -47,6 +47,8 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let region = args.region.clone().or_else(first_region);
     let readiness = publisher.status.restart_readiness.as_ref();
     let live_recovery_ms = readiness.and_then(|readiness| readiness.recovery_ms);
+    let journal = readiness.and_then(|readiness| readiness.journal.as_ref());
+    let last_object = journal.and_then(|journal| ObjectName::parse(&journal.last_object));
     // An interrupted drill still gets its report.
     let mut signals = StopSignals::install()?;
     let mut drill = RestoreDrill {
@@ -55,6 +57,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         share_numbers: publisher.shares.clone(),
         live: &live,
         live_recovery_ms,
+        last_object,
         sandbox: Sandbox::create(app.tls()?.identity(), region)?,
         report: new_report("restore", args.report.rto_ms.unwrap_or(RTO_TARGET_MS)),
         began: Instant::now(),
@@ -112,6 +115,8 @@ struct RestoreDrill<'a> {
     live: &'a Client,
     /// `None` if the node is of an older version.
     live_recovery_ms: Option<u64>,
+    /// The end of the live cluster's journal when the drill began.
+    last_object: Option<ObjectName>,
     sandbox: Sandbox,
     report: Report,
     began: Instant,
@@ -141,6 +146,8 @@ impl RestoreDrill<'_> {
             }
             detail += ", but of another history than the live cluster";
         }
+        let missing_end = describe_missing_end(&repository, manifest, self.last_object).await?;
+        detail.extend(missing_end.map(|missing| format!("; {missing}")));
         self.add_check("backup", true, detail);
         self.audit_region(manifest, &backup).await.map_err(EarlyEnd::Refused)?;
         open_backup(&signed, &backup.keys, &self.shares)?;
