@@ -264,6 +264,7 @@ define_actions! {
     Recover: ReplacesState;
     RecoverDomain: ReplacesState;
     RejectCertificate: Routine;
+    RejectChange: Routine;
     RejectSignature: Routine;
     ReleaseShare: Routine;
     ReplaceAuditKey: ChangesCustody;

@@ -44,6 +44,7 @@ pub mod note;
 pub mod packed;
 pub mod parameters;
 pub mod receipt;
+pub mod rejected;
 pub mod repeats;
 pub mod residency;
 pub mod segment;

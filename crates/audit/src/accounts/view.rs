@@ -8,11 +8,13 @@ use super::{
     caller_account, changes_account, concerns, is_recovery, key_account, key_accounts,
     replace_resource,
 };
+use crate::action::AuditAction;
 use crate::annotation::USER_AGENT;
 use crate::entry::VALUES_OMITTED;
 use crate::parameters::{
     ACCOUNT, ALL_ACCOUNTS, CALLER_ACCOUNT, PROXY_ADDRESS, Step, TOKEN_APPROVERS, UNSHARED_KEY,
 };
+use crate::rejected;
 use crate::subject::SESSION_NAME;
 
 /// Stands in `decided_by` for the statements of another account.
@@ -149,6 +151,9 @@ impl AccountView {
         if is_recovery(entry) {
             let step = Step::of(entry).map(Step::to_parameter);
             shown.parameters.extend(step.map(|(name, value)| Pair { name: name.into(), value }));
+        } else if entry.action == AuditAction::RejectChange.name() {
+            let is_visible = |pair: &&Pair| rejected::is_visible(entry, &pair.name, &self.account);
+            shown.parameters = entry.parameters.iter().filter(is_visible).cloned().collect();
         } else if binds_all {
             let is_common = |pair: &&Pair| {
                 pair.name == ACCOUNT || is_common_parameter(&entry.action, &pair.name)

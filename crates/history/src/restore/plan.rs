@@ -7,15 +7,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conclave_audit::rejected::select_evidence;
 use conclave_backup::{JournalCoverage, JournalObject, read_restores};
+use conclave_crypto::SystemEntropy;
 use conclave_kms::journal::{JournalMode, read_settings};
 use conclave_pki::RegionName;
 use conclave_proto::Feature;
+use conclave_proto::audit::Entry;
 use conclave_proto::record::{LogRange, StagedKeys};
 use conclave_proto::seal::RejectedRange;
 use conclave_seal::Keyring;
 use conclave_seal::membership::LastRecovery;
 use conclave_store::{RecordId, SavedChange};
+use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::error::PlanError;
@@ -27,6 +31,9 @@ use crate::restore::summary::{JournalSummary, ReplaySummary, SavedEntries};
 use crate::restore::time_limit::TimeLimit;
 use crate::restore::unreplayed::Unreplayed;
 use crate::restore::waiting_keys::{find_saved_markers, select_unconfirmed};
+
+/// The node serves nobody until it has audited these. The mistake is among the first.
+const REJECTED_ENTRIES_MAX: usize = 10_000;
 
 /// The operators' choices that affect what comes from the journal.
 #[derive(Clone, Debug, Default)]
@@ -112,6 +119,7 @@ pub fn plan_restore(
 
     let limit = TimeLimit { until_ms: planner.until_ms(), source_ms: kept.time_ms };
     let mut rejected = planner.rest.reject_after(limit, &mut planner.summary);
+    let evidence = select_rejected(&planner.summary.left_out, &rejected);
     rejected
         .extend(rejected_later.iter().map(|it| RejectedRange { first: it.first, last: it.last }));
 
@@ -119,7 +127,12 @@ pub fn plan_restore(
     let (mut staged, summary) = planner.salvage(kept, &replay)?;
     leave_open(&mut staged.objects, &rejected);
     staged.saved_markers = saved_markers.iter().map(|it| it.to_bytes().to_vec()).collect();
+    let keyring = replay.continue_source(kept).keyring()?;
+    let encrypt = |entry| keyring.encrypt_entry(entry, &mut SystemEntropy).encode_to_vec();
+    staged.rejected_entries = evidence.iter().take(REJECTED_ENTRIES_MAX).map(encrypt).collect();
+    staged.rejected_changes = evidence.len() as u64;
     let has_work = !staged.keys.is_empty()
+        || !evidence.is_empty()
         || is_continuous && !(staged.objects.is_empty() && saved_markers.is_empty());
     let staged = has_work.then_some(staged);
     Ok(RestorePlan { changes: replay.chain.changes, rejected, staged, summary })
@@ -268,6 +281,13 @@ fn select_own<'a>(
         .into_iter()
         .filter(|it| it.recovery_ms == history.time_ms && it.span.is_some())
         .collect()
+}
+
+/// What the new audit log keeps of the `rejected` changes, oldest first.
+fn select_rejected(left_out: &SavedEntries, rejected: &[RejectedRange]) -> Vec<Entry> {
+    let is_rejected = |index| rejected.iter().any(|it| (it.first..=it.last).contains(&index));
+    let entries = left_out.iter().filter(|(revision, _)| is_rejected(revision.log_index.0));
+    entries.filter_map(|(_, entry)| select_evidence(entry.as_ref()?)).collect()
 }
 
 /// Ends each of the `covered` ranges before a rejected change, whose keys must stay open to an import.

@@ -5,11 +5,13 @@
 //! 2. The txn of the recovery copies the hash into the records. That txn also ends the validity of
 //!    the old root key, so from then on only the records can vouch for the file.
 //! 3. While the hash is there, the node refuses requests, retires no domain key and runs no
-//!    scheduled action. It rotates the domain key, releases the saved material that still waits, and
-//!    commits one `RestoreKey` for each key, and then one `RestoreStoredKey` for each stored key.
+//!    scheduled action. It rotates the domain key, releases the saved material that still waits, audits
+//!    the rejected changes, and commits one `RestoreKey` for each key, and then one `RestoreStoredKey`
+//!    for each stored key.
 //! 4. A last txn removes the hash, and notes which objects the domain now covers.
 //!
-//! Both requests are idempotent, so after a crash the node simply repeats step 3.
+//! Both requests are idempotent, so after a crash the node simply repeats step 3. A rejected change then
+//! has two entries.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -17,24 +19,28 @@ use std::time::{Duration, Instant};
 use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
+use conclave_audit::rejected::describe_rejection;
 use conclave_backup::{read_restores, write_restores};
 use conclave_history::{
     UNFIT_MATERIAL, group_keys, group_stored_keys, record_salvage, record_takeover,
 };
 use conclave_kms::journal::{EntryError, OTHER_VALUE, RestoreEffect};
 use conclave_kms::{Request, Response};
+use conclave_proto::audit::{EncryptedEntry, Entry};
 use conclave_proto::record::{JournalRestores, StagedKeys};
 use conclave_proto::seal::Recovered;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DOMAIN_KEYS_MAX, DomainKeyEpochs};
 use conclave_store::{ReadError, RecordId, Write};
+use futures::future::try_join_all;
+use prost::Message;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use super::{CONCURRENT_TXNS, commit_together};
 use crate::admin::domain_key::{domain_key_due, rotate_domain_key_while};
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
-use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry, record_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 use crate::key_journal::RestoreOutcome;
@@ -115,6 +121,7 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
             committed.reply?;
         }
     }
+    audit_rejected_changes(hosted, &staged).await?;
     let RestoreTally { outcome, skipped } = add_staged_keys(host, &staged).await?;
     let restored = outcome.restored_keys;
     let stored = outcome.restored_stored_keys;
@@ -125,6 +132,8 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
         ("skippedKeys", skipped.to_string()),
     ];
     parameters.extend((stored > 0).then(|| ("restoredStoredKeys", stored.to_string())));
+    let rejected = staged.rejected_changes;
+    parameters.extend((rejected > 0).then(|| ("rejectedChanges", rejected.to_string())));
     let action = AuditAction::RestoreKey.name();
     let event = SystemEvent { action, parameters, ..SystemEvent::default() };
     let restores = record_salvage(restores, &staged.objects, skipped);
@@ -133,6 +142,31 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let revision = commit_event_without_retry(hosted, &event, &writes, Guards::new()).await?;
     info!(restored, stored, skipped, "the keys of the journal are restored");
     wait_applied(hosted, revision.log_index.0, Instant::now() + COMMIT_TIMEOUT).await
+}
+
+async fn audit_rejected_changes(
+    hosted: &HostedDomain,
+    staged: &StagedKeys,
+) -> Result<(), RequestError> {
+    let describe = |evidence: Entry| SystemEvent {
+        action: AuditAction::RejectChange.name(),
+        parameters: describe_rejection(&evidence),
+        resources: evidence.resources,
+        ..SystemEvent::default()
+    };
+    for entries in staged.rejected_entries.chunks(CONCURRENT_TXNS) {
+        let events = with_keyring(hosted, |keyring| {
+            let decrypt = |encoded: &Vec<u8>| {
+                let encrypted = EncryptedEntry::decode(&**encoded).unwrap_or_default();
+                // Evidence must not keep the keys from returning.
+                let warn = |error: &_| warn!(%error, "a rejected change gets no audit entry");
+                keyring.decrypt_entry(&encrypted).inspect_err(warn).ok()
+            };
+            Ok(Vec::from_iter(entries.iter().filter_map(decrypt).map(|it| describe(it.entry))))
+        })?;
+        try_join_all(events.iter().map(|event| record_event(hosted, event))).await?;
+    }
+    Ok(())
 }
 
 /// Commits the keys, and then the stored keys, which need their parents.
@@ -239,10 +273,10 @@ fn can_rotate_due_key(hosted: &HostedDomain) -> Result<bool, ReadError> {
 }
 
 /// The offline step has encrypted the entries itself, so each must decrypt.
-fn with_keyring<Restore>(
+fn with_keyring<Plain>(
     hosted: &HostedDomain,
-    decrypt: impl FnOnce(&Keyring) -> Result<Restore, EntryError>,
-) -> Result<Restore, RequestError> {
+    decrypt: impl FnOnce(&Keyring) -> Result<Plain, EntryError>,
+) -> Result<Plain, RequestError> {
     hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
         decrypt(keyring).map_err(|error| precondition(error.to_string()))
