@@ -46,6 +46,14 @@ pub enum PlanError {
     /// A saved change does not fit the records.
     #[error(transparent)]
     Replay(#[from] conclave_store::ReplayError),
+    /// The domain's feature level is too low.
+    #[error(transparent)]
+    Level(#[from] conclave_proto::TooEarly),
+    /// A revival names an unknown account.
+    #[error(
+        "the domain has no account {0:?}; `conclave account list` shows the names and the numbers"
+    )]
+    NoAccount(String),
     /// The plan depends on a snapshot. Read it, and plan again.
     #[error("a snapshot has not been read")]
     Needs(Need),

@@ -8,12 +8,14 @@
 //! - A change after the operators' time limit is *rejected*.
 //! - Of all other changes, the keys are *salvaged*, and the summary names what is lost.
 //!
+//! A [`Revival`] takes chosen keys out of any history, even after their destruction.
 //! [`Batch`] is the other end: what the leader writes into the journal.
 //!
 //! `docs/design/recovery.md` has the rules and the reasons.
 
 mod error;
 mod restore;
+mod revival;
 mod save;
 mod shares;
 mod staged;
@@ -25,6 +27,8 @@ pub use restore::import::{ImportPlan, plan_import};
 pub use restore::plan::{JournalOptions, RestorePlan, find_kept_end, plan_restore};
 pub use restore::source::Source;
 pub use restore::summary::{JournalSummary, KeySummary, ReplaySummary, SavedEntries, SkippedKey};
+pub use revival::Revival;
+pub use revival::selection::Selection;
 pub use save::batch::{Batch, LeaderState, PlannedObjects};
 pub use save::terms::JournalTerms;
 pub use shares::{decrypt_roots, open_backup, select_signers};

@@ -81,8 +81,8 @@ pub mod journal {
     pub use crate::model::journal::{JournalMode, JournalSettings};
     pub use crate::model::refusal::journal::JournalRefusal;
     pub use crate::operations::journal::{
-        EntryError, LostName, OBJECT_KEYS_MAX, OTHER_VALUE, RestoreKey, RestoreStoredKey, SavedKey,
-        SavedStoredKey, StoredKeyPreview, StoredKeySummary, UnsavedKeys, entry_key,
+        EntryError, LostName, OBJECT_KEYS_MAX, OTHER_VALUE, RestoreKey, RestoreStoredKey, Reviver,
+        SavedKey, SavedStoredKey, StoredKeyPreview, StoredKeySummary, UnsavedKeys, entry_key,
         entry_stored_key, read_unsaved, reencrypt_entry,
     };
 }

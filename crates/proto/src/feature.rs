@@ -113,6 +113,8 @@ define_features! {
     /// A pending rekey links its root key with the complete one. An older node would keep the wraps
     /// after the rekey has completed.
     RootKeyWraps: 26, "the wraps of a pending root key";
+    /// An import revives destroyed keys. An older node would leave them destroyed, and report a success.
+    RevivedKeys: 26, "the revival of a key";
 }
 
 impl Feature {

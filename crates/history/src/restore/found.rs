@@ -51,7 +51,7 @@ pub struct FoundBackup {
     pub repository: usize,
     pub(super) signed: SignedManifest,
     /// Names the history.
-    pub(super) recovery_ms: u64,
+    pub(crate) recovery_ms: u64,
     location: String,
     position: usize,
     snapshot: Option<Snapshot>,
@@ -100,6 +100,11 @@ impl Query {
     pub fn for_import(live: Source<'_>) -> Result<Self, PlanError> {
         let known = JournalCoverage::read(live.records, live.last_index)?;
         Ok(Self { signer: live.domain, known, confirmed: None })
+    }
+
+    /// All objects, under any identity key.
+    pub fn for_revival(live: Source<'_>) -> Self {
+        Self { signer: live.domain, known: JournalCoverage::default(), confirmed: None }
     }
 }
 

@@ -40,7 +40,7 @@ pub fn plan_import(
         ..JournalSummary::default()
     };
     let preview =
-        Preview { source: live, keyring: &live.keyring()?, add_region: None, only_adds: true };
+        Preview { source: live, keyring: &live.keyring()?, add_region: None, only_adds: true, revives: false };
     let staged = rest.salvage(&preview, shares, &mut summary)?;
     Ok(ImportPlan { staged, summary })
 }

@@ -21,8 +21,8 @@ use crate::restore::found::FoundBackup;
 use crate::shares::{decrypt_roots, open_backup};
 
 /// The keyring of the source, and the keys of the backups and objects that were needed so far.
-pub(super) struct Keyrings<'a> {
-    pub(super) source: &'a Keyring,
+pub(crate) struct Keyrings<'a> {
+    pub(crate) source: &'a Keyring,
     shares: &'a [Zeroizing<String>],
     /// The backups that no entry has needed yet, oldest first.
     untried: Vec<&'a FoundBackup>,
@@ -33,7 +33,7 @@ pub(super) struct Keyrings<'a> {
 }
 
 impl<'a> Keyrings<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         source: &'a Keyring,
         shares: &'a [Zeroizing<String>],
         backups: &'a [FoundBackup],
@@ -50,7 +50,7 @@ impl<'a> Keyrings<'a> {
     }
 
     /// Adds the domain keys that an object carries, if the shares open them.
-    pub(super) fn add_object(&mut self, object: &JournalObject, span: &ChangeSpan) {
+    pub(crate) fn add_object(&mut self, object: &JournalObject, span: &ChangeSpan) {
         if !self.unwrapped.contains(&span.wrapped_domain_keys)
             && let Some(keys) = self.unwrap(object, span)
         {
@@ -60,7 +60,7 @@ impl<'a> Keyrings<'a> {
     }
 
     /// Adds the keyring in the `records` of a backup.
-    pub(super) fn add_backup(
+    pub(crate) fn add_backup(
         &mut self,
         backup: &FoundBackup,
         records: &MemoryStore,
@@ -70,21 +70,21 @@ impl<'a> Keyrings<'a> {
     }
 
     /// `None` if no known key decrypts the record.
-    pub(super) fn decrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<Secret> {
+    pub(crate) fn decrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<Secret> {
         let of_objects = self.of_objects.iter().rev().map(|it| it.decrypt_record(&record, blob));
         let of_backups = self.keyrings().map(|it| it.decrypt_record(&record, blob));
         of_objects.chain(of_backups).find_map(Result::ok)
     }
 
     /// Like [`Self::decrypt_record`], and encrypts the record for the source.
-    pub(super) fn reencrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<JournalRecord> {
+    pub(crate) fn reencrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<JournalRecord> {
         let plaintext = self.decrypt_record(record, blob)?;
         let blob = self.source.encrypt_record(&record, plaintext.expose(), &mut SystemEntropy);
         Some(JournalRecord { id: record.to_bytes().to_vec(), blob })
     }
 
     /// The residency rules in the encrypted `blob`, if a known key decrypts it.
-    pub(super) fn decrypt_rules(&self, blob: &[u8]) -> Option<Rules> {
+    pub(crate) fn decrypt_rules(&self, blob: &[u8]) -> Option<Rules> {
         let plaintext = self.decrypt_record(RecordId::singleton(Kind::Residency), blob)?;
         let Residency { version, rules } = Residency::decode(plaintext.expose()).ok()?;
         Rules::parse(version, &rules).ok()
@@ -92,7 +92,7 @@ impl<'a> Keyrings<'a> {
 
     /// For an object without domain keys. Tries the backup that it names, and then all others,
     /// because that one may be damaged or deleted.
-    pub(super) fn reencrypt_entry(
+    pub(crate) fn reencrypt_entry(
         &mut self,
         entry: &JournalEntry,
         object: &JournalObject,

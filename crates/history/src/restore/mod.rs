@@ -2,13 +2,13 @@
 
 pub(crate) mod found;
 pub(crate) mod import;
-mod keyrings;
+pub(crate) mod keyrings;
 pub(crate) mod plan;
-mod preview;
+pub(crate) mod preview;
 mod replay;
 mod salvage;
 pub(crate) mod source;
 pub(crate) mod summary;
 mod time_limit;
-mod unreplayed;
+pub(crate) mod unreplayed;
 mod waiting_keys;

@@ -254,7 +254,7 @@ impl<'a> Planner<'a> {
             objects.any(|it| it.journal_starts > settings.starts && it.span.is_none());
         let keyring = &replayed.keyring()?;
         let add_region = options.add_region.as_ref();
-        let preview = Preview { source: replayed, keyring, add_region, only_adds };
+        let preview = Preview { source: replayed, keyring, add_region, only_adds, revives: false };
         let staged = rest.salvage(&preview, shares, &mut summary)?;
         replay.count_keys(kept, &mut summary)?;
         summary.last_ms = summary.last_ms.max(replay.chain.changes.last().map(|it| it.time.0));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_kms::journal::{RestoreEffect, StoredKeyPreview};
+use conclave_kms::journal::{RestoreEffect, Reviver, StoredKeyPreview};
 use conclave_kms::residency::Rules;
 use conclave_pki::RegionName;
 use conclave_proto::record::JournalEntry;
@@ -16,27 +16,29 @@ use crate::restore::summary::{JournalSummary, KeySummary, SkippedKey};
 use crate::staged::{UNFIT_MATERIAL, group_keys, group_stored_keys};
 
 /// Decides each `RestoreKey` and `RestoreStoredKey` as the recovered node will, without a commit.
-pub(super) struct Preview<'a> {
+pub(crate) struct Preview<'a> {
     /// Has the blobs of the keys.
-    pub(super) source: Source<'a>,
-    pub(super) keyring: &'a Keyring,
-    pub(super) add_region: Option<&'a RegionName>,
-    pub(super) only_adds: bool,
+    pub(crate) source: Source<'a>,
+    pub(crate) keyring: &'a Keyring,
+    pub(crate) add_region: Option<&'a RegionName>,
+    pub(crate) only_adds: bool,
+    /// Whether destroyed keys come back.
+    pub(crate) revives: bool,
 }
 
 /// What the repository tells about the salvaged keys, apart from their own records.
 #[derive(Default)]
-pub(super) struct SavedContext {
+pub(crate) struct SavedContext {
     /// The time of each entry.
-    pub(super) saved_ms: Vec<u64>,
+    pub(crate) saved_ms: Vec<u64>,
     /// The records of the keys and stored keys that some history has destroyed.
-    pub(super) deleted: BTreeSet<RecordId>,
+    pub(crate) deleted: BTreeSet<RecordId>,
     /// The residency rules of the histories.
-    pub(super) rules: Vec<Rules>,
+    pub(crate) rules: Vec<Rules>,
 }
 
 impl Preview<'_> {
-    pub(super) fn add_keys(
+    pub(crate) fn add_keys(
         &self,
         entries: &[JournalEntry],
         context: &SavedContext,
@@ -53,6 +55,7 @@ impl Preview<'_> {
         for states in group_keys(entries) {
             let restore =
                 states.to_request(self.keyring, self.only_adds).map_err(|_| UNREADABLE_KEYS)?;
+            let restore = restore.revived_by(self.revives.then(Reviver::default));
             let key_id = states.id.to_string();
             stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| UNREADABLE_KEYS)?;
             let preview = restore.preview(records, self.keyring, regions.as_deref());
@@ -90,6 +93,7 @@ impl Preview<'_> {
             summary.keys.push(KeySummary {
                 key_id,
                 is_new,
+                aliases: if is_new { restore.aliases() } else { Vec::new() },
                 is_replayed: false,
                 is_disabled: restored.is_disabled,
                 is_rotation_undone: restored.is_rotation_undone,

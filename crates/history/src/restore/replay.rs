@@ -131,6 +131,7 @@ impl Replay {
             summary.keys.push(KeySummary {
                 key_id: key.id().to_string(),
                 is_new: had.is_none(),
+                aliases: Vec::new(),
                 is_replayed: true,
                 is_disabled: key.is_disabled(),
                 is_rotation_undone: false,

@@ -40,6 +40,8 @@ pub struct JournalSummary {
     pub skipped: Vec<SkippedKey>,
     /// The ids of the saved keys that stay out, because this history has destroyed them.
     pub destroyed: Vec<String>,
+    /// The ids of the keys that a revival was asked for, and that no file of the repository has.
+    pub not_found: Vec<String>,
     /// The ids of the keys and stored keys that bring back something that somebody has deleted.
     pub undeleted: Vec<String>,
     /// For each key that gains material: the residency rules that have pinned it, and that the domain lacks.
@@ -85,6 +87,8 @@ pub struct KeySummary {
     pub key_id: String,
     /// Whether the source lacks the whole key.
     pub is_new: bool,
+    /// The aliases that a salvaged new key gets, if they are free.
+    pub aliases: Vec<String>,
     /// Whether the key comes back as it was, and not by salvage.
     pub is_replayed: bool,
     /// Whether the key comes back disabled.

@@ -161,7 +161,7 @@ impl<'a> Unreplayed<'a> {
 }
 
 /// Drops the entries that would change nothing. A skipped key stays, so that the node audits it.
-fn drop_known_keys(entries: &mut Vec<JournalEntry>, summary: &JournalSummary) {
+pub(crate) fn drop_known_keys(entries: &mut Vec<JournalEntry>, summary: &JournalSummary) {
     let mut wanted: BTreeSet<_> = summary.keys.iter().map(|key| key.key_id.clone()).collect();
     wanted.extend(summary.skipped.iter().map(|key| key.key_id.clone()));
     wanted.extend(summary.stored_keys.changed_until_ms.keys().map(ToString::to_string));

@@ -2,13 +2,14 @@
 
 use conclave_backup::Repository;
 use conclave_history::{
-    ImportPlan, JournalOptions, PlanError, Query, find_kept_end, plan_import, plan_restore,
+    ImportPlan, JournalOptions, PlanError, Query, Revival, Selection, find_kept_end, plan_import,
+    plan_restore,
 };
 use zeroize::Zeroizing;
 
 use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
-use crate::recovery::locations::Repositories;
+use crate::recovery::locations::{Repositories, read_snapshot};
 use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput};
 
@@ -27,7 +28,8 @@ pub async fn read_saved_keys(
     collect_saved_keys(&opened, repositories, operator_shares, options).await
 }
 
-/// Plans an import from `repository` into `live`, a new snapshot of a running domain.
+/// Plans an import from `repository` into `live`, a new snapshot of a running domain. With a
+/// `selection`, it is a revival.
 ///
 /// # Errors
 /// See [`read_saved_keys`].
@@ -35,13 +37,27 @@ pub async fn read_keys_to_import(
     live: &RecoveryInput,
     repository: &Repository,
     shares: &[Zeroizing<String>],
+    selection: Option<&Selection>,
 ) -> Result<ImportPlan, RecoverError> {
     let opened = open(live, shares).await?.with_keys(u64::MAX, shares).await?;
     let live = opened.as_source();
     let repositories = Repositories(&[repository]);
-    let mut found = repositories.read(&Query::for_import(live)?).await;
+    let query = match selection {
+        Some(_) => Query::for_revival(live),
+        None => Query::for_import(live)?,
+    };
+    let mut found = repositories.read(&query).await;
     found.unread_location = repositories.find_unread_location(live.records).await?;
-    Ok(repositories.plan(found, |found| plan_import(live, found, shares)).await?)
+    let Some(selection) = selection else {
+        return Ok(repositories.plan(found, |found| plan_import(live, found, shares)).await?);
+    };
+    let keyring = live.keyring()?;
+    let mut revival = Revival::new(live, &keyring, &found, shares, selection)?;
+    while let Some(backup) = revival.next_backup() {
+        let records = read_snapshot(repository, backup.manifest(), true).await;
+        revival.add_backup(backup, records.as_ref().map_err(ToString::to_string));
+    }
+    Ok(revival.finish()?)
 }
 
 pub(super) async fn collect_saved_keys(

@@ -135,7 +135,7 @@ impl Repositories<'_> {
     }
 }
 
-async fn read_snapshot(
+pub(super) async fn read_snapshot(
     repository: &Repository,
     manifest: &Manifest,
     with_keys: bool,

@@ -1,4 +1,5 @@
-//! `conclave backup import-keys`: adds the key material of other histories to the running domain.
+//! `conclave backup import-keys`: adds the key material of other histories to the running domain, or
+//! revives chosen keys.
 //!
 //! The command compares the repository with a new snapshot of the domain, on this machine. It sends only
 //! the missing keys, encrypted under the domain's own key, and the shares sign each request.
@@ -9,7 +10,8 @@ use clap::Args;
 use conclave_backup::{BackupError, Location, Repository};
 use conclave_client::Client;
 use conclave_crypto::sha256;
-use conclave_history::{ImportPlan, open_backup, select_signers};
+use conclave_history::{ImportPlan, Selection, open_backup, select_signers};
+use conclave_kms::KeyId;
 use conclave_kms::journal::entry_key;
 use conclave_proto::record::{JournalEntry, StagedKeys};
 use conclave_proto::seal::ImportSavedKeys;
@@ -43,12 +45,32 @@ pub(crate) struct ImportKeysArgs {
     /// add k shares of that time. By default, the command prompts. The shares stay on this machine.
     #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
+    /// Add only the key with this id or ARN, and revive it if it was destroyed; repeat for several keys.
+    #[arg(long = "key", value_name = "KEY_ID", value_parser = parse_key_id)]
+    keys: Vec<KeyId>,
+    /// Add only the keys of the account with this name or number, and revive its destroyed keys.
+    #[arg(long, value_name = "ACCOUNT", conflicts_with = "keys")]
+    account: Option<String>,
     /// List the keys that would be added, and stop.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
     /// Confirm without a prompt.
     #[arg(long)]
     yes: bool,
+}
+
+impl ImportKeysArgs {
+    /// `None` for an import of everything.
+    fn selection(&self) -> Option<Selection> {
+        let keys = (!self.keys.is_empty()).then(|| Selection::Keys(self.keys.clone()));
+        keys.or_else(|| self.account.clone().map(Selection::Account))
+    }
+}
+
+fn parse_key_id(text: &str) -> Result<KeyId, &'static str> {
+    KeyId::parse(text.rsplit_once(":key/").map_or(text, |(_, id)| id)).ok_or(
+        "give the id or the ARN of the key, because a destroyed key has no alias; `conclave audit list --action DestroyKey` shows the ARNs",
+    )
 }
 
 pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError> {
@@ -64,7 +86,8 @@ pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError
     let repository = open_own_repository(&args.location, signed.unauthenticated().domain).await?;
     let live =
         RecoveryInput::Snapshot { file: copy.snapshot(), audit: copy.audit_dir().to_owned() };
-    let found = recovery::read_keys_to_import(&live, &repository, &shares);
+    let selection = args.selection();
+    let found = recovery::read_keys_to_import(&live, &repository, &shares, selection.as_ref());
     let ImportPlan { staged, summary } = app.wait("reading the repository", found).await?;
 
     let report = saved_keys::describe_import(&summary);
@@ -101,6 +124,7 @@ pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError
     match summary.problems.is_empty()
         && summary.listing_error.is_none()
         && done.skipped_keys.is_empty()
+        && (args.keys.is_empty() || summary.not_found.is_empty())
     {
         true => Ok(()),
         false => Err(CliError::NotDone(

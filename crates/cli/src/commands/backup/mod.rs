@@ -42,7 +42,8 @@ pub(crate) enum BackupCommand {
     Restore(restore::RestoreArgs),
     /// Add the keys that a restore has left in a repository to the running cluster, with k operator shares.
     ///
-    /// New keys come back disabled. No existing key changes its state or its name.
+    /// New keys come back disabled. No existing key changes its state or its name. With --key or --account,
+    /// destroyed keys come back too.
     #[cfg(target_os = "linux")]
     ImportKeys(import_keys::ImportKeysArgs),
     /// Copy each change into the backup repository, so that a restore returns the last state.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_analysis::change_list::{ChangeList, needs_review};
-use conclave_history::{JournalSummary, ReplaySummary};
+use conclave_history::{JournalSummary, KeySummary, ReplaySummary};
 use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
 use conclave_server::recovery::SourceSummary;
 use serde_json::{Value, json};
@@ -44,7 +44,12 @@ pub(crate) fn describe_import(journal: &JournalSummary) -> String {
     let journal = &JournalSummary { unread_location: None, ..journal.clone() };
     let mut lines = Vec::from_iter(elsewhere.map(|it| format!("The cluster keeps its key journal in another repository, {it}, which may have further keys.")));
     lines.push(format!("To add: {}", describe_gains(journal)));
-    add_list(&mut lines, journal.keys.iter().map(|key| key.key_id.clone()).collect());
+    let line = |key: &KeySummary| [&[key.key_id.clone()], &*key.aliases].concat().join("  ");
+    add_list(&mut lines, journal.keys.iter().map(line).collect());
+    if !journal.not_found.is_empty() {
+        lines.push("No backup and no file of the journal in this location has these keys. An older copy of the repository may have them:".into());
+        add_list(&mut lines, journal.not_found.clone());
+    }
     describe_salvage(&mut lines, journal);
     describe_faults(&mut lines, journal);
     join(&lines)
@@ -269,6 +274,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         json!({
             "key_id": key.key_id,
             "new": key.is_new,
+            "aliases": key.aliases,
             "replayed": key.is_replayed,
             "disabled": key.is_disabled,
             "rotation_undone": key.is_rotation_undone,
@@ -317,6 +323,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "stored_keys": stored_keys,
         "missing_accounts": journal.missing_accounts,
         "destroyed": journal.destroyed,
+        "not_found": journal.not_found,
         "undeleted": journal.undeleted,
         "missing_rules": journal.missing_rules,
         "skipped": Vec::from_iter(skipped),
@@ -331,7 +338,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use conclave_backup::JournalFault;
-    use conclave_history::{KeySummary, SkippedKey};
+    use conclave_history::SkippedKey;
     use conclave_kms::stored_keys::StoredKeyId;
 
     use super::*;
@@ -342,6 +349,7 @@ mod tests {
         let key = |is_new, versions| KeySummary {
             key_id: "a".to_owned(),
             is_new,
+            aliases: Vec::new(),
             is_replayed: false,
             is_disabled: is_new,
             is_rotation_undone: false,

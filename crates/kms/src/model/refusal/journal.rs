@@ -32,16 +32,23 @@ pub enum JournalRefusal {
          restore an older backup to get the key"
     )]
     AccountUnusable { id: String },
+    #[error("the key belongs to the account {name}, which is {state}, and so gets no key back")]
+    AccountClosed { name: String, state: &'static str },
+    #[error(
+        "the grants or stored keys of the destroyed key are still being deleted; try again in a minute"
+    )]
+    DestructionUnfinished,
 }
 
 impl JournalRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
             Self::UnknownMode { .. } | Self::AdoptionWhileOff => Exception::Validation,
-            Self::Unsaved { .. } | Self::OnlyRestored { .. } | Self::AccountUnusable { .. } => {
-                Exception::InvalidState
-            }
-            Self::RotationUnsaved { .. } => Exception::Conflict,
+            Self::Unsaved { .. }
+            | Self::OnlyRestored { .. }
+            | Self::AccountUnusable { .. }
+            | Self::AccountClosed { .. } => Exception::InvalidState,
+            Self::RotationUnsaved { .. } | Self::DestructionUnfinished => Exception::Conflict,
         }
     }
 

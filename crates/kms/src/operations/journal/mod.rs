@@ -16,7 +16,7 @@ mod set_mode;
 mod stored_key_preview;
 mod wait;
 
-pub use restore_key::RestoreKey;
+pub use restore_key::{RestoreKey, Reviver};
 pub use restore_stored_key::RestoreStoredKey;
 pub use save_keys::{OBJECT_KEYS_MAX, UnsavedKeys, read_unsaved};
 pub use saved_key::{EntryError, SavedKey, entry_key};

@@ -2,16 +2,17 @@
 //!
 //! An existing key gains only versions. A missing key comes back disabled, because its policy may
 //! have been tightened after the save. The quota of keys does not apply: no limit is worth a key.
+//! A destroyed key stays destroyed, unless the share holders *revive* it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_audit::annotation::policy_digest;
-use conclave_audit::parameters::{CREATED, VERSIONS_RESTORED};
+use conclave_audit::parameters::{CREATED, OPERATORS, VERSIONS_RESTORED};
 use conclave_planted_bugs::Bug;
 use conclave_proto::record;
 use conclave_seal::Keyring;
-use conclave_store::{Kind, View};
+use conclave_store::{ChildSet, Kind, View};
 
 use super::merge::MergedKey;
 use super::restore_account::restore_account;
@@ -22,6 +23,7 @@ use crate::engine::reads::{
 };
 use crate::engine::request::{Request, RequestKind};
 use crate::engine::response::{RestoreEffect, RestoredKey};
+use crate::model::account::suspension::suspended_since_ms;
 use crate::model::key_ref::AliasName;
 use crate::model::material::Material;
 use crate::model::records::{AliasRecord, EditableKey, KeyPolicyRecord, Rotation, new_version};
@@ -40,6 +42,16 @@ pub struct RestoreKey {
     /// Gives a missing key its properties, its policy and its aliases.
     newest: SavedKey,
     only_adds: bool,
+    reviver: Option<Reviver>,
+}
+
+/// Who brings a key back in spite of its tombstone, for the log of the key's account.
+#[derive(Clone, Debug, Default)]
+pub struct Reviver {
+    /// The caller of the import.
+    pub principal: String,
+    /// The numbers of the operator shares that have signed it.
+    pub shares: String,
 }
 
 /// The backup's key, and the key to write instead. `merged` is `None` for a destroyed key.
@@ -57,6 +69,7 @@ impl RestoreKey {
             older: saved,
             newest,
             only_adds: false,
+            reviver: None,
         })
     }
 
@@ -64,6 +77,17 @@ impl RestoreKey {
     #[must_use]
     pub fn only_adding(self, only_adds: bool) -> Self {
         Self { only_adds, ..self }
+    }
+
+    /// With a `reviver`, a destroyed key comes back too.
+    #[must_use]
+    pub fn revived_by(self, reviver: Option<Reviver>) -> Self {
+        Self { reviver, ..self }
+    }
+
+    /// The names of the saved aliases, which a missing key gets if they are free.
+    pub fn aliases(&self) -> Vec<String> {
+        self.newest.aliases.iter().map(|alias| alias.name.clone()).collect()
     }
 
     /// The times of the audit entries that have made the saved key and its versions.
@@ -155,18 +179,26 @@ impl RestoreKey {
         let mut tombstone = None;
         if own.is_none() {
             tombstone = reads.tombstone(saved.id)?;
-            if tombstone.as_ref().is_some_and(|it| self.is_ended_by(it)) {
-                return Ok(Ok(PlannedRestore { own, merged: None, result }));
+            if let Some(tombstone) = &tombstone {
+                if self.reviver.is_none() && self.is_ended_by(tombstone) {
+                    return Ok(Ok(PlannedRestore { own, merged: None, result }));
+                }
+                // The old grants would apply again, and the pending deletions would never finish.
+                let grants = ChildSet::new(key_record_id(saved.id), Kind::Grant);
+                if !reads.children(grants, 1).is_empty()
+                    || reads.unguarded_count_stored_keys(saved.id) > 0
+                {
+                    return Ok(Err(JournalRefusal::DestructionUnfinished.into()));
+                }
             }
             if let Some(id) = saved.account.further() {
                 match reads.account(id)? {
                     None => result.missing_account = Some(id.to_string()),
-                    // To revive the account would revive its trusts too.
-                    Some(account) if account.removed => {
-                        let id = id.to_string();
-                        return Ok(Err(JournalRefusal::AccountUnusable { id }.into()));
+                    Some(account) => {
+                        if let Err(refusal) = self.check_account(&account) {
+                            return Ok(Err(refusal.into()));
+                        }
                     }
-                    Some(_) => {}
                 }
             }
             let pins = saved.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
@@ -197,6 +229,17 @@ impl RestoreKey {
             stored.external || stored.copies.is_some() || stored.versions() >= VERSIONS_MAX;
         result.is_rotation_undone = added > 0 && cannot_rotate && stored.is_rotation_undone();
         Ok(Ok(PlannedRestore { own, merged: Some(stored), result }))
+    }
+
+    /// To bring a removed account back would bring its trusts back too.
+    fn check_account(&self, account: &record::Account) -> Result<(), JournalRefusal> {
+        let closed = |state| JournalRefusal::AccountClosed { name: account.name.clone(), state };
+        match (self.reviver.is_some(), account.removed) {
+            (false, true) => Err(JournalRefusal::AccountUnusable { id: account.id.clone() }),
+            (true, true) => Err(closed("removed")),
+            (true, false) if suspended_since_ms(account).is_some() => Err(closed("suspended")),
+            (_, false) => Ok(()),
+        }
     }
 
     /// Whether `tombstone` is about each saved copy. A domain can get a new copy of a multi-region key
@@ -333,6 +376,11 @@ impl ReadOperation for RestoreKey {
         txn.entry.decided_by = vec!["recovery".to_owned()];
         txn.require(Feature::KeyJournal)?;
         txn.add_resource(txn.key_arn(&self.newest.key));
+        if let Some(Reviver { principal, shares }) = &self.reviver {
+            txn.require(Feature::RevivedKeys)?;
+            txn.add_parameter("RevivedBy", principal.clone());
+            txn.add_parameter(OPERATORS, shares.clone());
+        }
         let regions = txn.reads.allowed_regions()?;
         let PlannedRestore { own, merged, mut result } = self.plan(&mut txn.reads, &regions)??;
         txn.add_parameter(VERSIONS_RESTORED, result.versions.to_string());

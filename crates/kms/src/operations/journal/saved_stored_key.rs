@@ -60,4 +60,9 @@ impl SavedStoredKey {
             Err(source) => Err(EntryError::Record { record, source }),
         }
     }
+
+    /// Whether its owner has destroyed the stored key.
+    pub fn is_destroyed(&self) -> bool {
+        self.stored.is_destroyed()
+    }
 }

@@ -1,5 +1,9 @@
 //! A restored key stays in its account.
 
+use conclave_audit::accounts::AccountView;
+use conclave_audit::parameters::parameter;
+use conclave_kms::journal::Reviver;
+
 use super::*;
 use crate::common::{create_alias, created, encrypt};
 
@@ -110,4 +114,28 @@ fn the_key_of_a_removed_account_is_skipped() {
         let [result] = service.restore_keys(&backup, &entries).try_into().unwrap();
         assert!(result.unwrap_err().message().contains(PAY));
     });
+}
+
+#[test]
+fn a_revival_is_in_the_log_of_its_account_unless_that_is_suspended() {
+    let mut service = Service::new().with_journal("follow");
+    create_account(&mut service, PAY);
+    let backup = service.store.clone();
+    create_key(&mut service);
+    let entries = service.save_keys();
+    let revive = |service: &mut Service| {
+        let reviver = Reviver { principal: "olga".to_owned(), shares: "1,2".to_owned() };
+        let request = service.restore_requests(&entries).remove(0).revived_by(Some(reviver));
+        service.as_node(&request.into())
+    };
+
+    service.store = backup.clone();
+    let entry = revive(&mut service).entry;
+    let (account, name) = (PAY.to_owned(), "pay".to_owned());
+    let view = AccountView { account, name, first_account: "0".repeat(12), since_ms: 0 };
+    assert_eq!(parameter(&view.show(entry).unwrap(), "RevivedBy"), Some("olga"));
+
+    service.store = backup;
+    service.must("olga", crate::account_admin::suspend("pay"));
+    assert!(revive(&mut service).reply.unwrap_err().message().contains("suspended"));
 }

@@ -24,7 +24,7 @@ use conclave_backup::{read_restores, write_restores};
 use conclave_history::{
     UNFIT_MATERIAL, group_keys, group_stored_keys, record_salvage, record_takeover,
 };
-use conclave_kms::journal::{EntryError, OTHER_VALUE, RestoreEffect};
+use conclave_kms::journal::{EntryError, OTHER_VALUE, RestoreEffect, Reviver};
 use conclave_kms::{Request, Response};
 use conclave_proto::audit::{EncryptedEntry, Entry};
 use conclave_proto::record::{JournalRestores, StagedKeys};
@@ -122,7 +122,7 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
         }
     }
     audit_rejected_changes(hosted, &staged).await?;
-    let RestoreTally { outcome, skipped } = add_staged_keys(host, &staged).await?;
+    let RestoreTally { outcome, skipped } = add_staged_keys(host, &staged, None).await?;
     let restored = outcome.restored_keys;
     let stored = outcome.restored_stored_keys;
     hosted.journal.set_restore_outcome(outcome);
@@ -173,9 +173,10 @@ async fn audit_rejected_changes(
 pub(super) async fn add_staged_keys(
     host: &DomainHost,
     staged: &StagedKeys,
+    reviver: Option<&Reviver>,
 ) -> Result<RestoreTally, RequestError> {
     let mut tally = RestoreTally::default();
-    add_keys(host, staged, &mut tally).await?;
+    add_keys(host, staged, reviver, &mut tally).await?;
     add_stored_keys(host, staged, &mut tally).await?;
     Ok(tally)
 }
@@ -183,6 +184,7 @@ pub(super) async fn add_staged_keys(
 async fn add_keys(
     host: &DomainHost,
     staged: &StagedKeys,
+    reviver: Option<&Reviver>,
     tally: &mut RestoreTally,
 ) -> Result<(), RequestError> {
     // The newest keys come first, so that an alias that was moved goes to its last key.
@@ -192,7 +194,7 @@ async fn add_keys(
         let mut requests = Vec::new();
         for key in keys {
             let restore = with_keyring(&host.hosted, |it| key.to_request(it, staged.only_adds))?;
-            requests.push(Request::from(restore));
+            requests.push(Request::from(restore.revived_by(reviver.cloned())));
         }
         for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
             match committed.reply {

@@ -1,0 +1,113 @@
+//! Which keys the operators want back.
+
+use std::collections::BTreeMap;
+
+use conclave_kms::journal::SavedKey;
+use conclave_kms::{Account, KeyId};
+use conclave_proto::record::{self, JournalEntry, JournalRecord};
+use conclave_seal::Keyring;
+use conclave_store::{Kind, MemoryStore, RecordId, View, public};
+use prost::Message;
+
+use crate::error::{PlanError, UNREADABLE_KEYS};
+
+/// The operators' choice.
+#[derive(Clone, Debug)]
+pub enum Selection {
+    /// These keys.
+    Keys(Vec<KeyId>),
+    /// All keys of the account with this name or these 12 digits.
+    Account(String),
+}
+
+/// A [`Selection`] in terms of records.
+pub(super) struct Wanted {
+    account: Option<Account>,
+    /// The keys that need a backup, each with the time of its destruction, if the domain knows of one.
+    pub(super) keys: BTreeMap<RecordId, Option<u64>>,
+}
+
+impl Wanted {
+    pub(super) fn read(
+        selection: &Selection,
+        live: &MemoryStore,
+        keyring: &Keyring,
+    ) -> Result<Self, PlanError> {
+        let mut wanted = Self { account: None, keys: BTreeMap::new() };
+        match selection {
+            Selection::Keys(ids) => {
+                for id in ids {
+                    let tombstone = RecordId::new(Kind::Tombstone, *id.bytes());
+                    let tombstone = read_record::<record::Tombstone>(live, keyring, tombstone)?;
+                    let key = RecordId::new(Kind::Key, *id.bytes());
+                    wanted.keys.insert(key, tombstone.map(|it| it.destroyed_ms));
+                }
+            }
+            Selection::Account(name) => {
+                let account = find_account(live, keyring, name)?;
+                wanted.account = Some(account);
+                wanted.add_keys_of(account, live, keyring)?;
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Whether a key with this parent belongs to the selected account.
+    pub(super) fn is_in_account(&self, parent: Option<RecordId>) -> bool {
+        self.account.is_some_and(|it| parent.map_or(it.is_first(), |parent| parent == it.parent()))
+    }
+
+    /// The destroyed keys, and the disabled ones: an interrupted revival may have left those without
+    /// their stored keys.
+    fn add_keys_of(
+        &mut self,
+        account: Account,
+        live: &MemoryStore,
+        keyring: &Keyring,
+    ) -> Result<(), PlanError> {
+        for id in live.list(Kind::Tombstone, None, usize::MAX) {
+            let tombstone = read_record::<record::Tombstone>(live, keyring, id)?;
+            if let Some(tombstone) = tombstone.filter(|it| it.account == account.to_stored()) {
+                self.keys.insert(RecordId::new(Kind::Key, *id.id()), Some(tombstone.destroyed_ms));
+            }
+        }
+        for id in live.list(Kind::Key, None, usize::MAX) {
+            if self.is_in_account(live.parent(&id)) {
+                let blob = public::read_bytes(live, id)?.unwrap_or_default();
+                let records = vec![JournalRecord { id: id.to_bytes().to_vec(), blob }];
+                let key = SavedKey::decrypt(&JournalEntry { records }, keyring);
+                if key.map_err(|_| UNREADABLE_KEYS)?.is_disabled() {
+                    self.keys.insert(id, None);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn find_account(live: &MemoryStore, keyring: &Keyring, name: &str) -> Result<Account, PlanError> {
+    let domain = public::read_bytes(live, RecordId::singleton(Kind::Domain))?.unwrap_or_default();
+    let is_first = record::Domain::decode(&*domain).is_ok_and(|domain| domain.account == name);
+    let mut stored = is_first.then(String::new);
+    for id in live.list(Kind::Account, None, usize::MAX) {
+        let account = read_record::<record::Account>(live, keyring, id)?.unwrap_or_default();
+        // A later account can have the name of a removed one.
+        let is_named = account.name == name && !(account.removed && stored.is_some());
+        if !name.is_empty() && (account.id == name || is_named) {
+            stored = Some(account.id);
+        }
+    }
+    let account = stored.and_then(|stored| Account::from_stored(&stored).ok());
+    account.ok_or_else(|| PlanError::NoAccount(name.to_owned()))
+}
+
+/// Only for records without key material.
+fn read_record<Record: Message + Default>(
+    live: &MemoryStore,
+    keyring: &Keyring,
+    id: RecordId,
+) -> Result<Option<Record>, PlanError> {
+    let Some(blob) = public::read_bytes(live, id)? else { return Ok(None) };
+    let plaintext = keyring.decrypt_record(&id, &blob).map_err(|_| UNREADABLE_KEYS)?;
+    Record::decode(plaintext.expose()).map(Some).map_err(|_| UNREADABLE_KEYS)
+}
