@@ -95,6 +95,8 @@ pub enum Bug {
     ImportLeavesNoGap,
     /// After a trim of the audit log, the retention keeps every backup from before a recovery.
     TrimmedLogKeepsBackups,
+    /// A salvage of objects also covers the backups between them, which it has not read.
+    ObjectsCoverBackups,
 }
 
 thread_local! {

@@ -62,7 +62,11 @@ impl Extend<LogRange> for JournalCoverage {
                 .iter_mut()
                 .find(|it| (it.first..=it.last.saturating_add(1)).contains(&range.first))
             {
-                Some(continued) => continued.last = continued.last.max(range.last),
+                Some(continued) => {
+                    continued.last = continued.last.max(range.last);
+                    let LogRange { first, last } = *continued;
+                    self.0.retain(|it| it.first <= first || last < it.last);
+                }
                 None => self.0.push(range),
             }
         }

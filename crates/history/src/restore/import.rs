@@ -39,8 +39,13 @@ pub fn plan_import(
         unread_location: found.unread_location.clone(),
         ..JournalSummary::default()
     };
-    let preview =
-        Preview { source: live, keyring: &live.keyring()?, add_region: None, only_adds: true, revives: false };
+    let preview = Preview {
+        source: live,
+        keyring: &live.keyring()?,
+        add_region: None,
+        only_adds: true,
+        revives: false,
+    };
     let staged = rest.salvage(&preview, shares, &mut summary)?;
     Ok(ImportPlan { staged, summary })
 }

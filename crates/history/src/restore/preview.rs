@@ -72,6 +72,7 @@ impl Preview<'_> {
             } else if restored.effect != RestoreEffect::Destroyed {
                 summary.change_times_ms.insert(key_id.clone(), restore.change_times_ms());
             }
+            summary.withheld.extend(restored.has_withheld_material.then(|| key_id.clone()));
             let is_new = match restored.effect {
                 RestoreEffect::Created => true,
                 RestoreEffect::Extended => false,
@@ -83,7 +84,7 @@ impl Preview<'_> {
             };
             let is_destroyed =
                 context.deleted.contains(&RecordId::new(Kind::Key, *states.id.bytes()));
-            if restored.has_deleted_material || is_new && is_destroyed {
+            if restored.has_deleted_material || is_destroyed {
                 summary.undeleted.push(key_id.clone());
             }
             let rules = restore.find_missing_rules(records, self.keyring, &context.rules);

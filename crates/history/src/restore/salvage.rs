@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_backup::{Journal, JournalFault, JournalObject, JournalProblem};
 use conclave_kms::journal::SavedKey;
+use conclave_planted_bugs::Bug;
 use conclave_proto::record::{JournalEntry, JournalRecord, LogRange, StagedKeys};
 use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp, public};
 
@@ -29,7 +30,7 @@ struct SavedRecord {
     record: JournalRecord,
     parent: Option<RecordId>,
     time_ms: u64,
-    /// Of a key: the versions that have their material.
+    /// Of a key: [`SavedKey::lasting_versions`].
     versions: u32,
 }
 
@@ -46,11 +47,12 @@ impl<'a> Salvage<'a> {
     }
 
     /// Reads `objects`, and the newest usable one of `backups` in each history. The keys of the newest
-    /// history count as the newest, whatever its log indexes.
+    /// history count as the newest, whatever its log indexes. `backups` are among `all_backups`.
     pub(super) fn read(
         &mut self,
         mut objects: Vec<JournalObject>,
         backups: &[&FoundBackup],
+        all_backups: &[FoundBackup],
     ) -> Result<(), PlanError> {
         objects.sort_by_key(|object| object.name);
         let mut histories: BTreeSet<_> = objects.iter().map(|it| it.recovery_ms).collect();
@@ -66,7 +68,11 @@ impl<'a> Salvage<'a> {
                     self.problems.push(JournalFault::Undecryptable { backup, generation }.of(name));
                 }
             }
-            self.staged.objects.extend(complete.unbroken_ranges());
+            let mut ranges = complete.unbroken_ranges();
+            for backup in all_backups.iter().filter(|_| !Bug::ObjectsCoverBackups.is_active()) {
+                leave_out(&mut ranges, backup.manifest().log_index);
+            }
+            self.staged.objects.extend(ranges);
             let backups: Vec<_> =
                 backups.iter().copied().filter(|it| it.recovery_ms == history).collect();
             self.add_newest_backup(&backups)?;
@@ -169,7 +175,7 @@ impl<'a> Salvage<'a> {
         if id.kind() == Kind::Key {
             let entry = JournalEntry { records: vec![record.clone()] };
             let Ok(key) = SavedKey::decrypt(&entry, self.keyrings.source) else { return false };
-            versions = key.versions_with_material();
+            versions = key.lasting_versions();
         }
         // An earlier state matters only if the key has lost material since.
         if let Some(earlier) =
@@ -210,4 +216,15 @@ impl<'a> Salvage<'a> {
     fn require_level(&mut self, level: u32) {
         self.staged.feature_level = self.staged.feature_level.max(level);
     }
+}
+
+/// Keeps the backup at `log_index` uncovered. It has the keys from before the objects around it, so an
+/// import must still read it, and the retention must keep it.
+fn leave_out(ranges: &mut Vec<LogRange>, log_index: u64) {
+    let covers = |range: &mut LogRange| (range.first..=range.last).contains(&log_index);
+    for LogRange { first, last } in Vec::from_iter(ranges.extract_if(.., covers)) {
+        ranges.extend((first < log_index).then(|| LogRange { first, last: log_index - 1 }));
+        ranges.extend((log_index < last).then(|| LogRange { first: log_index + 1, last }));
+    }
+    ranges.sort_by_key(|range| range.first);
 }

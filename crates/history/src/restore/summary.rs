@@ -40,6 +40,9 @@ pub struct JournalSummary {
     pub skipped: Vec<SkippedKey>,
     /// The ids of the saved keys that stay out, because this history has destroyed them.
     pub destroyed: Vec<String>,
+    /// The ids of the keys whose saved material stays out, because this history has deleted it, or has
+    /// not imported it into its replica.
+    pub withheld: Vec<String>,
     /// The ids of the keys that a revival was asked for, and that no file of the repository has.
     pub not_found: Vec<String>,
     /// The ids of the keys and stored keys that bring back something that somebody has deleted.

@@ -144,7 +144,7 @@ impl<'a> Unreplayed<'a> {
         let keyrings = Keyrings::new(preview.keyring, shares, self.backups);
         let mut salvage = Salvage::new(keyrings, preview.source.records);
         let newer: Vec<_> = self.newer.iter().map(|it| &self.backups[*it]).collect();
-        salvage.read(self.journal.objects, &newer)?;
+        salvage.read(self.journal.objects, &newer, self.backups)?;
         let Salvage { mut staged, context, problems, .. } = salvage;
         summary.problems = [self.journal.problems, problems].concat();
         summary.last_ms = context.saved_ms.iter().copied().max();

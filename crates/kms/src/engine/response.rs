@@ -50,6 +50,9 @@ pub struct RestoredKey {
     pub has_unfit_material: bool,
     /// Whether the key gains imported material that somebody has deleted in some history.
     pub has_deleted_material: bool,
+    /// Whether saved material stays out, because the key lists its version without it. This domain has
+    /// deleted the material, or has a replica that has never imported it.
+    pub has_withheld_material: bool,
 }
 
 /// How a RestoreKey or a RestoreStoredKey has changed its key.
@@ -77,6 +80,7 @@ impl RestoredKey {
             taken_aliases: Vec::new(),
             has_unfit_material: false,
             has_deleted_material: false,
+            has_withheld_material: false,
         }
     }
 }

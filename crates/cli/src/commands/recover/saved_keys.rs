@@ -44,7 +44,8 @@ pub(crate) fn describe_import(journal: &JournalSummary) -> String {
     let journal = &JournalSummary { unread_location: None, ..journal.clone() };
     let mut lines = Vec::from_iter(elsewhere.map(|it| format!("The cluster keeps its key journal in another repository, {it}, which may have further keys.")));
     lines.push(format!("To add: {}", describe_gains(journal)));
-    let line = |key: &KeySummary| [&[key.key_id.clone()], &*key.aliases].concat().join("  ");
+    let line =
+        |key: &KeySummary| [std::slice::from_ref(&key.key_id), &key.aliases].concat().join("  ");
     add_list(&mut lines, journal.keys.iter().map(line).collect());
     if !journal.not_found.is_empty() {
         lines.push("No backup and no file of the journal in this location has these keys. An older copy of the repository may have them:".into());
@@ -168,6 +169,10 @@ fn describe_salvage(lines: &mut Vec<String>, journal: &JournalSummary) {
         lines.push("These saved keys were destroyed here, and stay destroyed unless you revive them with `conclave backup import-keys --key`:".into());
         add_list(lines, journal.destroyed.clone());
     }
+    if !journal.withheld.is_empty() {
+        lines.push("The saved material of these keys stays out, because it was deleted here, or never imported into this replica. If you need it, run `conclave key import` again:".into());
+        add_list(lines, journal.withheld.clone());
+    }
     describe_stored_keys(lines, &journal.stored_keys);
     if !journal.missing_accounts.is_empty() {
         lines.push("These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:".into());
@@ -243,6 +248,10 @@ fn describe_stored_keys(lines: &mut Vec<String>, stored: &StoredKeySummary) {
         lines.push("WARNING: These old stored keys come back, although they may have been deleted on purpose. If so, run `conclave stored-key destroy` again:".into());
         add_list(lines, stored.maybe_deleted.iter().map(ToString::to_string).collect());
     }
+    if !stored.orphaned.is_empty() {
+        lines.push("These stored keys stay out, because their parents were destroyed here:".into());
+        add_list(lines, stored.orphaned.iter().map(ToString::to_string).collect());
+    }
     if !stored.unreadable.is_empty() {
         lines.push("WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:".into());
         add_list(lines, stored.unreadable.iter().map(ToString::to_string).collect());
@@ -296,6 +305,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "changed": stored.changed,
         "lost_names": Vec::from_iter(lost_names),
         "maybe_deleted": Vec::from_iter(stored.maybe_deleted.iter().map(ToString::to_string)),
+        "orphaned": Vec::from_iter(stored.orphaned.iter().map(ToString::to_string)),
         "unreadable": Vec::from_iter(stored.unreadable.iter().map(ToString::to_string)),
     });
     let replay = journal.replay.as_ref().map(|replay| {
@@ -323,6 +333,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "stored_keys": stored_keys,
         "missing_accounts": journal.missing_accounts,
         "destroyed": journal.destroyed,
+        "withheld": journal.withheld,
         "not_found": journal.not_found,
         "undeleted": journal.undeleted,
         "missing_rules": journal.missing_rules,

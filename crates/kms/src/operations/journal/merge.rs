@@ -47,6 +47,10 @@ impl MergedKey {
         for saved in older.iter().rev() {
             merged.add_key(&saved.key);
         }
+        // The journal of 0.4 has every state, and so also the imports that were withdrawn.
+        for saved in older.iter().chain([newest]).filter(|_| only_adds) {
+            merged.add_shared_import(&saved.key);
+        }
         let stored = &mut merged.stored;
         if stored.state() == record::KeyState::PendingImport && stored.has_all_material() {
             stored.set_state(KeyState::Disabled);
@@ -179,7 +183,19 @@ impl MergedKey {
         self.added += 1;
     }
 
-    /// Imported material that waits for its rotation. Copies get it from their importer again.
+    /// Imported material that was pending in a key with copies. Another copy may have rotated to it, and
+    /// encrypted data.
+    fn add_shared_import(&mut self, key: &KeyRecord) {
+        let saved = key.to_stored();
+        let is_shared = saved.external && saved.copies.is_some() && self.is_same_kind(&saved);
+        let Some(pending) = saved.pending.as_ref().filter(|_| is_shared) else { return };
+        self.fill_material(key, pending);
+        if self.stored.all_versions().all(|own| own.id != pending.id) {
+            self.add_extra(saved.versions() + 1, pending);
+        }
+    }
+
+    /// Imported material that waits for its rotation, in a key without copies.
     fn add_pending_import(&mut self, saved: &EditableKey) {
         let own = &self.stored;
         if let Some(pending) = saved.pending.as_ref().filter(|it| !it.material.is_empty())

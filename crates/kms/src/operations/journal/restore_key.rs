@@ -216,6 +216,12 @@ impl RestoreKey {
             copies.add_former_ids(tombstone.copy_ids.into_iter().map(CopyId));
         }
         result.has_deleted_material = self.gains_deleted_material(own.as_deref(), &stored);
+        let held = stored.materials();
+        result.has_withheld_material = !has_unfit_material
+            && self.states().flat_map(KeyRecord::all_versions).any(|saved| {
+                let is_listed = stored.all_versions().any(|it| it.id == saved.id);
+                saved.material.is_some() && is_listed && !held.contains_key(&saved.id)
+            });
         result.effect = match &own {
             None => RestoreEffect::Created,
             Some(own) if *own.to_stored() == *stored => RestoreEffect::Unchanged,

@@ -86,6 +86,13 @@ impl SavedKey {
         self.key.to_stored().all_versions().filter(|it| !it.material.is_empty()).count() as u32
     }
 
+    /// Like [`Self::versions_with_material`], without a pending import, which its importer may withdraw.
+    pub fn lasting_versions(&self) -> u32 {
+        let import =
+            self.key.pending.iter().filter(|it| self.key.external && it.material.is_some());
+        self.versions_with_material() - import.count() as u32
+    }
+
     /// Whether the key was disabled.
     pub fn is_disabled(&self) -> bool {
         self.key.state == KeyState::Disabled

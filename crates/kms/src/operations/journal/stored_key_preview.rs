@@ -44,6 +44,8 @@ pub struct StoredKeySummary {
     /// The stored keys that become readable although the backup's history may have deleted them. A
     /// deletion leaves no tombstone, so it looks like a stored key that an earlier restore left out.
     pub maybe_deleted: Vec<StoredKeyId>,
+    /// The stored keys that stay out, because the domain has destroyed their parent.
+    pub orphaned: Vec<StoredKeyId>,
     /// The stored keys that end up without their name.
     pub lost_names: Vec<LostName>,
     /// The stored keys that stay in the repository, each with the reason.
@@ -103,8 +105,9 @@ impl<'a> StoredKeyPreview<'a> {
                 _ => reads.key(parent)?,
             };
             let Some(parent) = parent else {
-                if let Err(refusal) = request.judge_missing_parent(&mut reads)? {
-                    summary.skipped.insert(id, refusal.to_string());
+                match request.judge_missing_parent(&mut reads)? {
+                    Ok(_) => summary.orphaned.push(id),
+                    Err(refusal) => _ = summary.skipped.insert(id, refusal.to_string()),
                 }
                 continue;
             };
