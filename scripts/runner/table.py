@@ -191,7 +191,7 @@ class Search:
 SEARCHES = [
     Search("replicas", "replica", "^search::", 300),
     Search("model", "kms", "::histories_keep_the_invariants", 300),
-    Search("journal-histories", "kms", "^journal::histories::no_history_loses", 120, "main"),
+    Search("histories", "history", "^search::no_history_breaks", 180),
     Search("isolation", "kms", "^isolation::histories::no_request_of_one_account", 120, "side"),
     Search("rights", "analysis", "real_requests", 180, "main"),
     Search("lone-person", "kms", "^lone_person::.*(one_person_gets|account_gain_nothing)", 180, "side"),

@@ -92,6 +92,11 @@ impl MemoryStore {
         Ok(())
     }
 
+    /// See [`State::skip_to`].
+    pub fn skip_to(&mut self, log_index: u64) -> Result<(), Fatal> {
+        self.state.skip_to(log_index)
+    }
+
     /// The changes of the commands since the last call.
     pub fn take_changes(&mut self) -> Vec<SavedChange> {
         std::mem::take(&mut self.changes)

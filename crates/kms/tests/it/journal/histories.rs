@@ -1,12 +1,11 @@
-//! Random histories of changes, saves, backups and restores, which check the journal's invariants:
+//! Random histories of changes, saves, backups and restores with the journal of 0.4, which has only keys:
 //!
 //! 1. A marker disappears only after its material is in the repository.
 //! 2. A restore removes no material, enables no key and changes no policy.
 //! 3. Under `require`, the repository decrypts every ciphertext of generated material.
 //! 4. The use of a saved version never waits for the repository.
 //!
-//! With continuous backup, a restore replays the saved changes, and must reach the keys of the last
-//! object. With the journal of 0.4, it adds the saved keys to the backup.
+//! The search in `conclave-history` covers continuous backup.
 //!
 //! [`Seeds`] has the variables that choose other seeds.
 
@@ -18,7 +17,7 @@ use conclave_kms::journal::{JournalMode, RestoreEffect, read_settings};
 use conclave_kms::{KeySpec, KeyUsage, Plan};
 use conclave_proto::RefusalCause;
 use conclave_seeds::Seeds;
-use conclave_store::{Outcome, SavedChange};
+use conclave_store::Outcome;
 
 use super::*;
 use crate::common::encrypt;
@@ -44,9 +43,6 @@ struct History<'a> {
     backup: MemoryStore,
     /// The entries that `backup` does not cover.
     entries: Vec<JournalEntry>,
-    /// With continuous backup: the saved changes since `backup`, and the state after the last one.
-    changes: Vec<SavedChange>,
-    saved_state: MemoryStore,
     /// All material that was ever written to the repository.
     written: Materials,
     /// The material that was generated or released under a lower mode.
@@ -74,33 +70,15 @@ struct Start {
 #[test]
 fn no_history_loses_a_saved_version_or_uses_an_unsaved_one() {
     let seeds = Seeds::from_env((0..10).chain([RARE_SEED]));
-    let levels = Levels::having(Feature::KeyJournal);
-    let mut starts = BTreeMap::new();
+    let mut start = Start::new(KEYS_ONLY_LEVEL);
     let mut seen = BTreeMap::new();
     for seed in seeds.iter() {
-        // The two kinds of journal share little, so a chosen seed runs with both.
-        let mut chosen = BTreeSet::from([levels.draw(seed)]);
-        if seeds.is_fixed() || seeds.is_single() {
-            chosen.extend([KEYS_ONLY_LEVEL, Feature::LEVEL_MAX]);
-        }
-        for level in chosen {
-            let start = starts.entry(level).or_insert_with(|| Start::new(level));
-            let seen = seen.entry(level).or_default();
-            let ended = catch_unwind(AssertUnwindSafe(|| start.run(seed, seen)));
-            assert!(ended.is_ok(), "CONCLAVE_SEED={seed} repeats this history of level {level}");
-        }
+        let ended = catch_unwind(AssertUnwindSafe(|| start.run(seed, &mut seen)));
+        assert!(ended.is_ok(), "CONCLAVE_SEED={seed} repeats this history");
     }
-    println!("by feature level: {seen:?}");
-    if seeds.expects_coverage() {
-        let common = ["conflict", "decrypted", "protected", "saved", "waited"];
-        for (level, own) in [
-            (Feature::LEVEL_MAX, ["replayed", "released by a restore"]),
-            (KEYS_ONLY_LEVEL, ["Created", "Extended"]),
-        ] {
-            for case in common.into_iter().chain(own) {
-                assert!(seen[&level].get(case) > Some(&3), "level {level} lacks {case}");
-            }
-        }
+    let cases = ["conflict", "decrypted", "protected", "saved", "waited", "Created", "Extended"];
+    for case in cases.into_iter().filter(|_| seeds.expects_coverage()) {
+        assert!(seen.get(case) > Some(&3), "{seen:?} lacks {case}");
     }
 }
 
@@ -126,8 +104,6 @@ impl Start {
             random: SeededEntropy::from_number(seed),
             backup: self.store.clone(),
             entries: Vec::new(),
-            changes: Vec::new(),
-            saved_state: self.store.clone(),
             written: Materials::new(),
             unprotected: Materials::new(),
             deleted: Materials::new(),
@@ -291,20 +267,13 @@ impl History<'_> {
             self.written
                 .extend(materials(&self.service.decode_key(record, &entry.records[0].blob)));
         }
-        if is_continuous(&self.service.store) {
-            self.changes.extend(self.service.store.take_changes());
-            self.saved_state = self.service.store.clone();
-            self.written.extend(self.keys().values().flat_map(materials));
-        }
         self.saves.extend(self.service.save_requests(&unsaved));
         self.entries.extend(unsaved.entries);
     }
 
     fn back_up(&mut self) {
         self.service.store.take_changes();
-        self.changes.clear();
         self.backup = self.service.store.clone();
-        self.saved_state = self.backup.clone();
         self.written.extend(self.keys().values().flat_map(materials));
         // The backup has saved its own marked keys.
         self.entries = self.service.unsaved().entries;
@@ -312,8 +281,8 @@ impl History<'_> {
 
     /// The material that a restore can find.
     fn recoverable(&self) -> Materials {
-        let keys = self.saved_state.list(Kind::Key, None, usize::MAX).into_iter();
-        let backed_up = keys.map(|id| (id, self.saved_state.blob(&id).unwrap().unwrap().to_vec()));
+        let keys = self.backup.list(Kind::Key, None, usize::MAX).into_iter();
+        let backed_up = keys.map(|id| (id, self.backup.blob(&id).unwrap().unwrap().to_vec()));
         let saved = self.entries.iter().map(|entry| &entry.records[0]);
         let saved = saved.map(|it| (RecordId::parse(&it.id).unwrap(), it.blob.clone()));
         let keys = backed_up.chain(saved).map(|(id, blob)| self.service.decode_key(id, &blob));
@@ -346,34 +315,7 @@ impl History<'_> {
         self.saves.clear();
         self.used.clear();
         self.service.store = self.backup.clone();
-        if is_continuous(&self.backup) { self.replay_changes() } else { self.add_saved_keys() }
-    }
-
-    /// Ends with the first backup of the new history.
-    fn replay_changes(&mut self) {
-        for change in std::mem::take(&mut self.changes) {
-            self.service.store.replay(&change).unwrap();
-            self.count("replayed");
-        }
-        for kind in [Kind::Key, Kind::KeyPolicy, Kind::Unsaved] {
-            let [replayed, saved] = [&self.service.store, &self.saved_state].map(|store| {
-                let records = store.list(kind, None, usize::MAX).into_iter();
-                Vec::from_iter(records.map(|record| (record, store.digest(&record))))
-            });
-            assert_eq!(replayed, saved, "invariant 2: {kind:?}");
-        }
-        let before = self.keys();
-        for (id, key) in before.iter().filter(|(_, key)| !waiting_materials(key).is_empty()) {
-            let release = Request::release_saved_key(record_of(Kind::Unsaved, id));
-            self.service.as_node(&release).reply.unwrap();
-            let released = self.service.stored_key(id).unwrap();
-            assert_eq!(materials(&released), materials(key), "invariant 2: {id}");
-            assert!(waiting_materials(&released).is_empty(), "invariant 4: {id}");
-            self.count("released by a restore");
-        }
-        self.back_up();
-        self.check_ciphertexts(&before);
-        self.service.store = self.backup.clone();
+        self.add_saved_keys();
     }
 
     /// The objects stay for later restores.

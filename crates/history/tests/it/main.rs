@@ -1,0 +1,15 @@
+//! The search over histories. `docs/design/recovery.md` has its rules and its assumptions.
+
+#![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
+#![allow(clippy::print_stdout, reason = "the output of a search")]
+
+mod ledger;
+mod links;
+mod recovery;
+mod repository;
+mod revival;
+mod rules;
+mod search;
+mod site;
+mod start;
+mod world;

@@ -1,0 +1,78 @@
+//! A revival, and what it may change.
+
+use std::collections::BTreeMap;
+
+use conclave_history::{ImportPlan, Query, Revival, Selection};
+use conclave_kms::KeyId;
+use conclave_proto::Feature;
+use conclave_proto::record::KeyState;
+use conclave_store::{Kind, RecordId, View};
+
+use crate::recovery::Opened;
+use crate::site::ACCOUNT;
+use crate::world::World;
+
+impl World {
+    /// `conclave backup import-keys`, for a destroyed key or for the whole account.
+    pub(crate) fn revive(&mut self, at: usize) {
+        let store = &self.sites[at].store;
+        let tombstones = store.list(Kind::Tombstone, None, usize::MAX);
+        if tombstones.is_empty() || !Feature::RevivedKeys.is_in(store.feature_level()) {
+            return;
+        }
+        let mut keys: Vec<_> = tombstones.iter().map(|it| KeyId::new(*it.id())).collect();
+        let is_whole_account = self.pick(3) == 0;
+        let selection = match is_whole_account {
+            true => Selection::Account(ACCOUNT.to_owned()),
+            false => {
+                keys = vec![keys[self.pick(keys.len())]];
+                Selection::Keys(keys.clone())
+            }
+        };
+        let ImportPlan { staged, summary } = self.plan_revival(at, &selection);
+        let others_before = self.read_other_digests(at, keys[0]);
+        self.note(at, format!("revival of {selection:?}"));
+        self.add_staged(at, &staged, &summary);
+        let is_alone = is_whole_account || others_before == self.read_other_digests(at, keys[0]);
+        assert!(is_alone, "rule 3: a revival has changed another key");
+
+        let saved = self.repositories[self.sites[at].repository].materials();
+        for key in keys {
+            let id = key.to_string();
+            let is_skipped = summary.skipped.iter().any(|it| it.key_id == id);
+            let is_saved = saved.iter().any(|it| it.owner() == id);
+            let state = self.key(at, key).map(|it| it.state());
+            assert!(
+                state.is_some() || is_skipped || !is_saved && summary.not_found.contains(&id),
+                "rule 1: a saved key is neither revived nor named\n{id} {summary:#?}"
+            );
+            assert_ne!(state, Some(KeyState::Enabled), "rule 3: a revived key is enabled");
+        }
+        self.check_reports(at);
+    }
+
+    fn plan_revival(&self, at: usize, selection: &Selection) -> ImportPlan {
+        let site = &self.sites[at];
+        let shares = &self.shares[site.domain];
+        let opened = Opened::new(site.store.clone(), shares);
+        let live = opened.as_source(false);
+        let repository = &self.repositories[site.repository];
+        let found = repository.read(&Query::for_revival(live));
+        let mut revival = Revival::new(live, &site.keyring, &found, shares, selection).unwrap();
+        while let Some(backup) = revival.next_backup() {
+            let records = repository.read_snapshot(backup.manifest());
+            revival.add_backup(backup, records.as_ref().map_err(String::clone));
+        }
+        revival.finish().unwrap()
+    }
+
+    /// The versions of all other keys and their parts.
+    fn read_other_digests(&self, at: usize, key: KeyId) -> BTreeMap<RecordId, String> {
+        let store = &self.sites[at].store;
+        let record = RecordId::new(Kind::Key, *key.bytes());
+        let kinds = [Kind::Key, Kind::KeyPolicy, Kind::Alias, Kind::StoredKey, Kind::Grant];
+        let ids = kinds.into_iter().flat_map(|kind| store.list(kind, None, usize::MAX));
+        let others = ids.filter(|id| *id != record && store.parent(id) != Some(record));
+        others.map(|id| (id, format!("{:?}", store.digest(&id)))).collect()
+    }
+}
