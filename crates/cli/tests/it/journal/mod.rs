@@ -12,4 +12,6 @@ mod going_back;
 mod identity;
 mod promotion;
 mod replay;
+mod revival;
 mod stored_keys;
+mod two_histories;

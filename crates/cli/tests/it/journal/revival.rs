@@ -1,0 +1,72 @@
+//! Follows docs/guides/revive-a-key.md: destroyed keys come back, and nothing else changes.
+
+use std::fs;
+
+use conclave_input::time::DAY_SECS;
+use conclave_proto::Exception;
+
+use super::stored_keys::allow_stored_keys;
+use crate::harness::faults::clock::restart_with_fake_clocks;
+use crate::harness::faults::ready;
+use crate::harness::journal::Site;
+use crate::harness::{LONG, json, wait_for};
+
+#[test]
+fn a_key_that_was_destroyed_days_ago_decrypts_again_and_no_other_change_is_undone() {
+    if !ready() {
+        return;
+    }
+    let mut site = Site::with_folder(1, &[]);
+    let clock = restart_with_fake_clocks(&mut site.cluster).remove(0);
+    site.cluster.extend_env(clock.env());
+    allow_stored_keys(&site);
+    let [doomed, also_doomed, other] = [(); 3].map(|()| site.create_keys(1));
+    let key = &doomed[0].key.clone();
+    ["kept", "moved"].iter().for_each(|it| _ = site.call(&format!("alias create {it} {key}")));
+    site.call(&format!("stored-key create {key} --name disk"));
+    site.turn_on("follow");
+    // Only the journal has this version.
+    let doomed = [doomed.clone(), site.rotate(&doomed)].concat();
+    for it in [key, &also_doomed[0].key] {
+        site.call(&format!("key schedule-deletion {it} --days 7"));
+    }
+    for day in [8, 11] {
+        site.wait_until_saved();
+        clock.shift(day * i64::from(DAY_SECS)).unwrap();
+        site.cluster.accept_clocks(&["n1"]);
+        wait_for("the destructions", LONG, || {
+            let ends = ["DestroyKey", "DeleteStoredKeysOfDestroyedKey"];
+            (ends.map(|it| site.audited(it).len()) == [2, 1]).then_some(())
+        });
+        site.call(&format!("backup create --to {}", site.location));
+    }
+    site.call(&format!("alias create moved {}", other[0].key));
+    site.call(&format!("key disable {}", other[0].key));
+    let import =
+        |flags: &str| site.with_shares(&format!("backup import-keys {} {flags}", site.location));
+
+    assert_eq!(json(&mut import("--yes")).unwrap()["restored_keys"], 0);
+    let unknown = import("--yes --key 11111111-1111-4111-8111-111111111111").output().unwrap();
+    assert!(!unknown.status.success(), "{unknown:?}");
+    let revived = json(&mut import(&format!("--yes --key {key}"))).unwrap();
+    assert!(revived["lost_aliases"][0].as_str().unwrap().ends_with("alias/moved"), "{revived}");
+    assert_eq!(site.states(&also_doomed), [Exception::NotFound.name()]);
+    assert_eq!([site.states(&doomed), site.states(&other)], [["Disabled"], ["Disabled"]]);
+    assert_eq!(site.call("key describe kept")["arn"], key.as_str());
+    assert_eq!(site.call("key describe moved")["arn"], other[0].key.as_str());
+    assert_eq!(site.assert_decrypts(&doomed).len(), 2);
+    site.call(&format!("stored-key describe {key} --name disk"));
+    let entry = site.call(&format!("audit list --key {key} --action RestoreKey")).to_string();
+    assert!(entry.contains(r#"{"name":"RevivedBy","value":"dev"}"#), "{entry}");
+
+    // Without the journal, the older backup is enough.
+    site.wait_until_saved();
+    site.call("backup journal set off");
+    fs::remove_dir_all(format!("{}/keys", site.location)).unwrap();
+    let account = key.split(':').nth(4).unwrap();
+    assert_eq!(
+        json(&mut import(&format!("--yes --account {account}"))).unwrap()["restored_keys"],
+        1
+    );
+    site.assert_decrypts(&also_doomed);
+}
