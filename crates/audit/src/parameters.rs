@@ -43,6 +43,8 @@ pub const LOSSLESS: &str = "lossless";
 pub const EFFECT: &str = "effect";
 /// The numbers of the operator shares that have approved an operation.
 pub const OPERATORS: &str = "Operators";
+/// The principal that has brought a destroyed key back.
+pub const REVIVED_BY: &str = "RevivedBy";
 /// The numbers of the operator shares that have approved a procedure.
 pub const APPROVED_BY: &str = "approvedBy";
 /// The numbers of the genuine operator shares in a request.

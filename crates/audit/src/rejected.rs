@@ -15,10 +15,16 @@ const REQUEST_ID: &str = "RejectedRequestId";
 /// The further account of the principal.
 const PRINCIPAL_ACCOUNT: &str = "RejectedCallerAccount";
 
-/// The part of a rejected change's entry that the new log keeps. `None` for a node's upkeep.
+/// The part of a rejected change's entry that the new log keeps. `None` for a node's upkeep, and for a
+/// use that has only noted its time.
 pub fn select_evidence(entry: &Entry) -> Option<Entry> {
-    let is_upkeep = entry.principal.starts_with("node/")
-        && matches!(Class::of(&entry.action), Class::Routine | Class::Operates | Class::CopiesKeys);
+    let is_upkeep = match Class::of(&entry.action) {
+        Class::Reads | Class::UsesKey | Class::Decrypts | Class::Authenticates => true,
+        Class::Routine | Class::Operates | Class::CopiesKeys => {
+            entry.principal.starts_with("node/")
+        }
+        _ => false,
+    };
     let accounts =
         entry.parameters.iter().filter(|it| [ACCOUNT, CALLER_ACCOUNT].contains(&&*it.name));
     (!is_upkeep).then(|| Entry {
@@ -46,6 +52,12 @@ pub fn describe_rejection(evidence: &Entry) -> Vec<(&'static str, String)> {
         (ACCOUNT, caller.or(parameter(evidence, ACCOUNT)).map(str::to_owned)),
     ];
     parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// The rejected action and its caller, in a few words. `None` for other entries.
+pub fn summarize(entry: &Entry) -> Option<String> {
+    let action = parameter(entry, ACTION)?;
+    Some(parameter(entry, PRINCIPAL).map_or(action.to_owned(), |by| format!("{action} by {by}")))
 }
 
 /// Whether the auditors of the further `account` see the parameter `name` of a `RejectChange`. The
@@ -100,7 +112,8 @@ mod tests {
             action: action.to_owned(),
             ..Entry::default()
         };
-        let kept = ["SaveKeys", "DestroyKey"].map(|it| select_evidence(&of_node(it)).is_some());
-        assert_eq!(kept, [false, true]);
+        let kept = ["SaveKeys", "DescribeKey", "DestroyKey"]
+            .map(|it| select_evidence(&of_node(it)).is_some());
+        assert_eq!(kept, [false, false, true]);
     }
 }

@@ -54,6 +54,16 @@ pub enum PlanError {
         "the domain has no account {0:?}; `conclave account list` shows the names and the numbers"
     )]
     NoAccount(String),
+    /// A revival names a key by an ARN that it never had.
+    #[error("the ARN is wrong: the key {key} was in the account {account} of the domain {domain}")]
+    OtherOwner {
+        /// The id of the key.
+        key: String,
+        /// The 12 digits of its account.
+        account: String,
+        /// The name of the domain.
+        domain: String,
+    },
     /// The plan depends on a snapshot. Read it, and plan again.
     #[error("a snapshot has not been read")]
     Needs(Need),

@@ -28,7 +28,7 @@ pub use restore::plan::{JournalOptions, RestorePlan, find_kept_end, plan_restore
 pub use restore::source::Source;
 pub use restore::summary::{JournalSummary, KeySummary, ReplaySummary, SavedEntries, SkippedKey};
 pub use revival::Revival;
-pub use revival::selection::Selection;
+pub use revival::selection::{NamedKey, Selection};
 pub use save::batch::{Batch, LeaderState, PlannedObjects};
 pub use save::terms::JournalTerms;
 pub use shares::{decrypt_roots, open_backup, select_signers};

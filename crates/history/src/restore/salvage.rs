@@ -31,7 +31,7 @@ struct SavedRecord {
     parent: Option<RecordId>,
     time_ms: u64,
     /// Of a key: [`SavedKey::lasting_versions`].
-    versions: u32,
+    versions: BTreeSet<[u8; 32]>,
 }
 
 impl<'a> Salvage<'a> {
@@ -171,19 +171,18 @@ impl<'a> Salvage<'a> {
     /// Returns whether the record is usable.
     fn put(&mut self, id: RecordId, blob: &[u8], parent: Option<RecordId>, time_ms: u64) -> bool {
         let Some(record) = self.keyrings.reencrypt_record(id, blob) else { return false };
-        let mut versions = 0;
+        let mut versions = BTreeSet::new();
         if id.kind() == Kind::Key {
             let entry = JournalEntry { records: vec![record.clone()] };
             let Ok(key) = SavedKey::decrypt(&entry, self.keyrings.source) else { return false };
             versions = key.lasting_versions();
         }
         // An earlier state matters only if the key has lost material since.
-        if let Some(earlier) =
-            self.latest.insert(id, SavedRecord { record, parent, time_ms, versions })
-            && earlier.versions > versions
-        {
+        let earlier = self.latest.remove(&id).filter(|it| !it.versions.is_subset(&versions));
+        if let Some(earlier) = earlier {
             self.push(vec![earlier.record], earlier.time_ms);
         }
+        self.latest.insert(id, SavedRecord { record, parent, time_ms, versions });
         true
     }
 

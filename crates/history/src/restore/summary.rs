@@ -45,9 +45,11 @@ pub struct JournalSummary {
     pub withheld: Vec<String>,
     /// The ids of the keys that a revival was asked for, and that no file of the repository has.
     pub not_found: Vec<String>,
+    /// The ids of the revived keys whose properties, policy or aliases come from an abandoned history.
+    pub from_other_history: Vec<String>,
     /// The ids of the keys and stored keys that bring back something that somebody has deleted.
     pub undeleted: Vec<String>,
-    /// For each key that gains material: the residency rules that have pinned it, and that the domain lacks.
+    /// For each key that gains material: the residency rules that have pinned it, and would not now.
     pub missing_rules: BTreeMap<String, BTreeSet<String>>,
     /// The objects that cannot be used.
     pub problems: Vec<JournalProblem>,

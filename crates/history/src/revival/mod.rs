@@ -170,7 +170,10 @@ impl<'a> Revival<'a> {
                 }
                 has_all &= self.put(key, rank, id, &blob);
             }
-            if has_all && rank.is_own {
+            // An earlier revival may have had only some of the versions.
+            let wants_all_backups =
+                self.wanted.is_by_id() && self.live.records.digest(&key).is_some();
+            if has_all && rank.is_own && !wants_all_backups {
                 self.unsettled.remove(&key);
             }
             is_complete &= has_all;
@@ -199,12 +202,16 @@ impl<'a> Revival<'a> {
             revived_from: self.found.locations.join(", "),
             ..StagedKeys::default()
         };
+        let mut ended_with_parent = BTreeSet::new();
         for (key, timeline) in self.timelines {
-            let entries = timeline.into_entries(keyrings.source);
-            if entries.is_empty() && live.records.digest(&key).is_none() {
-                summary.not_found.push(KeyId::new(*key.id()).to_string());
+            let last = timeline.into_last_state(keyrings.source);
+            if live.records.digest(&key).is_none() {
+                let id = KeyId::new(*key.id()).to_string();
+                summary.not_found.extend(last.entries.is_empty().then(|| id.clone()));
+                summary.from_other_history.extend(last.is_from_other_history.then_some(id));
+                ended_with_parent.extend(last.stored_keys.iter().map(|it| *it.id()));
             }
-            for (entry, time_ms) in entries {
+            for (entry, time_ms) in last.entries {
                 staged.keys.push(entry);
                 context.saved_ms.push(time_ms);
             }
@@ -213,8 +220,7 @@ impl<'a> Revival<'a> {
         let preview =
             Preview { source: live, keyring, add_region: None, only_adds: true, revives: true };
         preview.add_keys(&staged.keys, &context, &mut summary)?;
-        // Each stored key was alive in its last saved state, and has ended with its parent.
-        summary.stored_keys.maybe_deleted.clear();
+        summary.stored_keys.maybe_deleted.retain(|it| !ended_with_parent.contains(it.bytes()));
         drop_known_keys(&mut staged.keys, &summary);
         Ok(ImportPlan { staged, summary })
     }
@@ -244,6 +250,8 @@ impl<'a> Revival<'a> {
     }
 
     fn add_change(&mut self, rank: Rank, change: &SavedChange, level: u32) -> bool {
+        let rules = change.written_blob(RecordId::singleton(Kind::Residency));
+        self.context.rules.extend(rules.and_then(|blob| self.keyrings.decrypt_rules(blob)));
         let mut is_complete = true;
         // A key comes before its parts, in whatever order the txn has them.
         let (keys, others): (Vec<_>, Vec<_>) =

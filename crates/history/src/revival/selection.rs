@@ -15,9 +15,49 @@ use crate::error::{PlanError, UNREADABLE_KEYS};
 #[derive(Clone, Debug)]
 pub enum Selection {
     /// These keys.
-    Keys(Vec<KeyId>),
+    Keys(Vec<NamedKey>),
     /// All keys of the account with this name or these 12 digits.
     Account(String),
+}
+
+/// A key's id, or its ARN.
+#[derive(Clone, Debug)]
+pub struct NamedKey {
+    /// The id.
+    pub id: KeyId,
+    /// The `DOMAIN:ACCOUNT` of an ARN.
+    scope: Option<String>,
+}
+
+impl NamedKey {
+    /// `None` for anything else, such as an alias.
+    pub fn parse(text: &str) -> Option<Self> {
+        let Some((prefix, id)) = text.rsplit_once(":key/") else {
+            return KeyId::parse(text).map(Self::from);
+        };
+        let scope = prefix.splitn(4, ':').nth(3)?.to_owned();
+        Some(Self { id: KeyId::parse(id)?, scope: Some(scope) })
+    }
+
+    /// Operators who are asked for the key of one team must not revive that of another.
+    fn check_scope(&self, live: &MemoryStore, account: &str) -> Result<(), PlanError> {
+        let domain = read_domain(live)?;
+        let account = if account.is_empty() { &domain.account } else { account };
+        match self.scope.as_ref().is_none_or(|it| *it == format!("{}:{account}", domain.name)) {
+            true => Ok(()),
+            false => Err(PlanError::OtherOwner {
+                key: self.id.to_string(),
+                account: account.to_owned(),
+                domain: domain.name.clone(),
+            }),
+        }
+    }
+}
+
+impl From<KeyId> for NamedKey {
+    fn from(id: KeyId) -> Self {
+        Self { id, scope: None }
+    }
 }
 
 /// A [`Selection`] in terms of records.
@@ -35,10 +75,11 @@ impl Wanted {
     ) -> Result<Self, PlanError> {
         let mut wanted = Self { account: None, keys: BTreeMap::new() };
         match selection {
-            Selection::Keys(ids) => {
-                for id in ids {
+            Selection::Keys(keys) => {
+                for named @ NamedKey { id, .. } in keys {
                     let tombstone = RecordId::new(Kind::Tombstone, *id.bytes());
                     let tombstone = read_record::<record::Tombstone>(live, keyring, tombstone)?;
+                    tombstone.iter().try_for_each(|it| named.check_scope(live, &it.account))?;
                     let key = RecordId::new(Kind::Key, *id.bytes());
                     wanted.keys.insert(key, tombstone.map(|it| it.destroyed_ms));
                 }
@@ -50,6 +91,10 @@ impl Wanted {
             }
         }
         Ok(wanted)
+    }
+
+    pub(super) fn is_by_id(&self) -> bool {
+        self.account.is_none()
     }
 
     /// Whether a key with this parent belongs to the selected account.
@@ -85,10 +130,13 @@ impl Wanted {
     }
 }
 
-fn find_account(live: &MemoryStore, keyring: &Keyring, name: &str) -> Result<Account, PlanError> {
+fn read_domain(live: &MemoryStore) -> Result<record::Domain, PlanError> {
     let domain = public::read_bytes(live, RecordId::singleton(Kind::Domain))?.unwrap_or_default();
-    let is_first = record::Domain::decode(&*domain).is_ok_and(|domain| domain.account == name);
-    let mut stored = is_first.then(String::new);
+    record::Domain::decode(&*domain).map_err(|_| PlanError::NotInitialized("a readable name"))
+}
+
+fn find_account(live: &MemoryStore, keyring: &Keyring, name: &str) -> Result<Account, PlanError> {
+    let mut stored = (read_domain(live)?.account == name).then(String::new);
     for id in live.list(Kind::Account, None, usize::MAX) {
         let account = read_record::<record::Account>(live, keyring, id)?.unwrap_or_default();
         // A later account can have the name of a removed one.

@@ -9,6 +9,7 @@ use conclave_proto::record::KeyState;
 use conclave_store::{Kind, RecordId, View};
 
 use crate::recovery::Opened;
+use crate::repository::Repository;
 use crate::site::ACCOUNT;
 use crate::world::World;
 
@@ -26,10 +27,14 @@ impl World {
             true => Selection::Account(ACCOUNT.to_owned()),
             false => {
                 keys = vec![keys[self.pick(keys.len())]];
-                Selection::Keys(keys.clone())
+                Selection::Keys(vec![keys[0].into()])
             }
         };
-        let ImportPlan { staged, summary } = self.plan_revival(at, &selection);
+        if !is_whole_account && self.pick(2) == 0 {
+            self.revive_from_older_copy(at, &selection);
+        }
+        let repository = &self.repositories[self.sites[at].repository];
+        let ImportPlan { staged, summary } = self.plan_revival(at, repository, &selection);
         let others_before = self.read_other_digests(at, keys[0]);
         self.note(at, format!("revival of {selection:?}"));
         self.add_staged(at, &staged, &summary);
@@ -42,6 +47,12 @@ impl World {
             let is_skipped = summary.skipped.iter().any(|it| it.key_id == id);
             let is_saved = saved.iter().any(|it| it.owner() == id);
             let state = self.key(at, key).map(|it| it.state());
+            let is_generated = self.key(at, key).is_some_and(|it| !it.external);
+            let missing = (&saved - &self.held(at)).into_iter().find(|it| it.owner() == id);
+            assert!(
+                missing.is_none() || is_skipped || !is_generated,
+                "rule 1: a revival has left a saved version out\n{missing:?}"
+            );
             assert!(
                 state.is_some() || is_skipped || !is_saved && summary.not_found.contains(&id),
                 "rule 1: a saved key is neither revived nor named\n{id} {summary:#?}"
@@ -51,12 +62,30 @@ impl World {
         self.check_reports(at);
     }
 
-    fn plan_revival(&self, at: usize, selection: &Selection) -> ImportPlan {
+    /// The copy may lack versions, which the next revival must add.
+    fn revive_from_older_copy(&mut self, at: usize, selection: &Selection) {
+        let mut backups = self.repositories[self.sites[at].repository].backups.clone();
+        backups.truncate(1 + self.pick(backups.len()));
+        let copy = Repository { backups, ..Repository::default() };
+        let ImportPlan { staged, summary } = self.plan_revival(at, &copy, selection);
+        self.note(at, "revival from an older copy");
+        self.add_staged(at, &staged, &summary);
+        self.save(at, true);
+        if self.pick(2) == 0 {
+            self.back_up(at);
+        }
+    }
+
+    fn plan_revival(
+        &self,
+        at: usize,
+        repository: &Repository,
+        selection: &Selection,
+    ) -> ImportPlan {
         let site = &self.sites[at];
         let shares = &self.shares[site.domain];
         let opened = Opened::new(site.store.clone(), shares);
         let live = opened.as_source(false);
-        let repository = &self.repositories[site.repository];
         let found = repository.read(&Query::for_revival(live));
         let mut revival = Revival::new(live, &site.keyring, &found, shares, selection).unwrap();
         while let Some(backup) = revival.next_backup() {

@@ -115,7 +115,7 @@ const PLANTED: [(Bug, &str, u64); 7] = [
     (Bug::LostReplicaCountsAsDestroyed, "rule 2", 445),
     (Bug::DeletedMaterialUnnamed, "rule 3", 7),
     (Bug::RestoredCopyDials, "rule 4", 0),
-    (Bug::ImportLeavesNoGap, "rule 5", 198),
+    (Bug::ImportLeavesNoGap, "rule 5", 307),
     (Bug::TrimmedLogKeepsBackups, "rule 6", 64),
 ];
 

@@ -10,8 +10,9 @@ use clap::Args;
 use conclave_backup::{BackupError, Location, Repository};
 use conclave_client::Client;
 use conclave_crypto::sha256;
-use conclave_history::{ImportPlan, Selection, open_backup, select_signers};
-use conclave_kms::KeyId;
+use conclave_history::{
+    ImportPlan, JournalSummary, NamedKey, Selection, open_backup, select_signers,
+};
 use conclave_kms::journal::entry_key;
 use conclave_proto::record::{JournalEntry, StagedKeys};
 use conclave_proto::seal::ImportSavedKeys;
@@ -47,7 +48,7 @@ pub(crate) struct ImportKeysArgs {
     share_files: Vec<PathBuf>,
     /// Add only the key with this id or ARN, and revive it if it was destroyed; repeat for several keys.
     #[arg(long = "key", value_name = "KEY_ID", value_parser = parse_key_id)]
-    keys: Vec<KeyId>,
+    keys: Vec<NamedKey>,
     /// Add only the keys of the account with this name or number, and revive its destroyed keys.
     #[arg(long, value_name = "ACCOUNT", conflicts_with = "keys")]
     account: Option<String>,
@@ -65,10 +66,34 @@ impl ImportKeysArgs {
         let keys = (!self.keys.is_empty()).then(|| Selection::Keys(self.keys.clone()));
         keys.or_else(|| self.account.clone().map(Selection::Account))
     }
+
+    /// A line for each named key that exists, and gains nothing.
+    fn describe_existing(&self, summary: &JournalSummary) -> String {
+        let listed = summary.keys.iter().map(|it| &it.key_id).chain(&summary.not_found);
+        let listed = Vec::from_iter(listed.chain(summary.skipped.iter().map(|it| &it.key_id)));
+        let ids = self.keys.iter().map(|key| key.id.to_string());
+        ids.filter(|id| !listed.contains(&id)).fold(String::new(), |text, id| {
+            text + &format!("The key {id} exists. If it is pending deletion, run `conclave key cancel-deletion`.\n")
+        })
+    }
+
+    /// Fails if the plan has found a cause why keys may be missing.
+    fn check_complete(&self, summary: &JournalSummary, has_skipped: bool) -> Result<(), CliError> {
+        match summary.problems.is_empty()
+            && summary.listing_error.is_none()
+            && !has_skipped
+            && (self.keys.is_empty() || summary.not_found.is_empty())
+        {
+            true => Ok(()),
+            false => Err(CliError::NotDone(
+                "some saved keys may still be missing; the output names the causes".to_owned(),
+            )),
+        }
+    }
 }
 
-fn parse_key_id(text: &str) -> Result<KeyId, &'static str> {
-    KeyId::parse(text.rsplit_once(":key/").map_or(text, |(_, id)| id)).ok_or(
+fn parse_key_id(text: &str) -> Result<NamedKey, &'static str> {
+    NamedKey::parse(text).ok_or(
         "give the id or the ARN of the key, because a destroyed key has no alias; `conclave audit list --action DestroyKey` shows the ARNs",
     )
 }
@@ -90,10 +115,13 @@ pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError
     let found = recovery::read_keys_to_import(&live, &repository, &shares, selection.as_ref());
     let ImportPlan { staged, summary } = app.wait("reading the repository", found).await?;
 
-    let report = saved_keys::describe_import(&summary);
+    let report = saved_keys::describe_import(&summary) + &args.describe_existing(&summary);
     let mut json = json!({ "journal": saved_keys::to_json(&summary) });
     if args.dry_run {
-        return app.show(&json, |out| write!(out, "{report}"));
+        app.show(&json, |out| write!(out, "{report}"))?;
+        // Programs rely on the exit code 0 of a dry run without a selection.
+        return selection
+            .map_or(Ok(()), |_| args.check_complete(&summary, !summary.skipped.is_empty()));
     }
     let asks = !args.yes && !staged.keys.is_empty();
     app.show_for_review(&report, asks)?;
@@ -121,16 +149,7 @@ pub(super) async fn run(app: &App, args: &ImportKeysArgs) -> Result<(), CliError
         }
         done.skipped_keys.iter().try_for_each(|key| writeln!(out, "Skipped: {}", printable(key)))
     })?;
-    match summary.problems.is_empty()
-        && summary.listing_error.is_none()
-        && done.skipped_keys.is_empty()
-        && (args.keys.is_empty() || summary.not_found.is_empty())
-    {
-        true => Ok(()),
-        false => Err(CliError::NotDone(
-            "some saved keys may still be missing; the output names the causes".to_owned(),
-        )),
-    }
+    args.check_complete(&summary, !done.skipped_keys.is_empty())
 }
 
 /// Sends the keys, and then tells the domain which objects it has now.

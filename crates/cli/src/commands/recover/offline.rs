@@ -195,7 +195,7 @@ pub(crate) fn write_next_steps(
 
 pub(crate) fn confirm(domain: &str) -> Result<(), CliError> {
     if !io::stdin().is_terminal() {
-        let message = "cannot confirm without a terminal; review the losses above, and give --yes";
+        let message = "cannot confirm without a terminal; review the output above, and give --yes";
         return Err(CliError::Usage(message.to_owned()));
     }
     let read =

@@ -44,9 +44,14 @@ pub(crate) fn describe_import(journal: &JournalSummary) -> String {
     let journal = &JournalSummary { unread_location: None, ..journal.clone() };
     let mut lines = Vec::from_iter(elsewhere.map(|it| format!("The cluster keeps its key journal in another repository, {it}, which may have further keys.")));
     lines.push(format!("To add: {}", describe_gains(journal)));
-    let line =
-        |key: &KeySummary| [std::slice::from_ref(&key.key_id), &key.aliases].concat().join("  ");
-    add_list(&mut lines, journal.keys.iter().map(line).collect());
+    add_list(&mut lines, journal.keys.iter().map(name_key).collect());
+    if journal.keys.iter().any(|key| !key.aliases.is_empty()) {
+        lines.push("An alias returns only if no other key has it by now.".into());
+    }
+    if !journal.from_other_history.is_empty() {
+        lines.push("WARNING: These keys come back as they were in a history that a restore has abandoned, so their policies, tags and aliases may be rejected ones:".into());
+        add_list(&mut lines, journal.from_other_history.clone());
+    }
     if !journal.not_found.is_empty() {
         lines.push("No backup and no file of the journal in this location has these keys. An older copy of the repository may have them:".into());
         add_list(&mut lines, journal.not_found.clone());
@@ -61,6 +66,8 @@ fn describe(journal: &JournalSummary) -> String {
     if let Some(replay) = &journal.replay {
         describe_replay(&mut lines, replay, &journal.locations);
     }
+    let new_keys = journal.keys.iter().filter(|key| key.is_new && !key.is_replayed);
+    add_list(&mut lines, new_keys.map(|key| format!("salvaged: {}", name_key(key))).collect());
     describe_salvage(&mut lines, journal);
     if journal.ignored_objects > 0 {
         let ignored = count(journal.ignored_objects, "later object");
@@ -104,6 +111,10 @@ fn describe(journal: &JournalSummary) -> String {
         text += &reviewed;
     }
     text
+}
+
+fn name_key(key: &KeySummary) -> String {
+    [std::slice::from_ref(&key.key_id), &key.aliases].concat().join("  ")
 }
 
 fn describe_replay(lines: &mut Vec<String>, replay: &ReplaySummary, locations: &[String]) {
@@ -151,7 +162,7 @@ fn describe_salvage(lines: &mut Vec<String>, journal: &JournalSummary) {
     let undone = salvaged().filter(|key| key.is_rotation_undone);
     let undone: Vec<_> = undone.map(|key| key.key_id.clone()).collect();
     if !undone.is_empty() {
-        lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. To encrypt with the newest version, import its material again, or add their links:".into());
+        lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. To encrypt with the newest version, import its material again, or add their links. If the primary has dropped a replica, replicate the key again:".into());
         add_list(lines, undone);
     }
     if !journal.undeleted.is_empty() {
@@ -159,7 +170,7 @@ fn describe_salvage(lines: &mut Vec<String>, journal: &JournalSummary) {
         add_list(lines, journal.undeleted.clone());
     }
     if !journal.missing_rules.is_empty() {
-        lines.push("WARNING: These keys were pinned by residency rules that this domain lacks. Put the rules back first, so that they can keep the keys out of other regions:".into());
+        lines.push("WARNING: These keys were pinned by residency rules that this domain lacks, or that no longer pin them. Put the pins back first, so that they can keep the keys out of other regions:".into());
         let line = |(key, rules): (&String, &BTreeSet<String>)| {
             format!("{key}: {}", Vec::from_iter(rules.iter().cloned()).join(", "))
         };
@@ -335,6 +346,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "destroyed": journal.destroyed,
         "withheld": journal.withheld,
         "not_found": journal.not_found,
+        "from_other_history": journal.from_other_history,
         "undeleted": journal.undeleted,
         "missing_rules": journal.missing_rules,
         "skipped": Vec::from_iter(skipped),
@@ -386,7 +398,8 @@ mod tests {
         };
         assert_eq!(
             to_text(&journal),
-            "\njournal:  1 new key and 6 new versions, the last from 2000-02-29T00:00:00Z\n\
+            "\njournal:  1 new key and 6 new versions, the last from 2000-02-29T00:00:00Z\n  \
+             salvaged: a\n\
              Salvaged new keys come back disabled. Check their policies, and enable them.\n\
              Each salvaged key that is symmetric and has generated material also rotates, because restored versions only decrypt.\n\
              The journal also has 2 new stored keys and 1 changed stored key.\n\

@@ -49,11 +49,8 @@ fn a_rejected_destruction_stays_undone_after_a_second_restore_and_an_import() {
         assert_eq!((&stored["stored_key_id"], stored["state"].as_str()), (&disk, Some("active")));
     };
     assert_undone(&site);
-    let mistake = site.audited("RejectChange")[..]
-        .iter()
-        .map(ToString::to_string)
-        .find(|it| it.contains("DestroyStoredKey"));
-    assert!(mistake.unwrap().contains(r#"{"name":"RejectedPrincipal","value":"dev"}"#));
+    let rejected = site.text("audit list --action RejectChange");
+    assert!(rejected.contains("DestroyStoredKey by dev"), "{rejected}");
 
     site.wait_until_saved();
     site.destroy();

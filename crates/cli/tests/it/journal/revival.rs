@@ -48,6 +48,10 @@ fn a_key_that_was_destroyed_days_ago_decrypts_again_and_no_other_change_is_undon
     assert_eq!(json(&mut import("--yes")).unwrap()["restored_keys"], 0);
     let unknown = import("--yes --key 11111111-1111-4111-8111-111111111111").output().unwrap();
     assert!(!unknown.status.success(), "{unknown:?}");
+    let dry_run = |key: &str| json(&mut import(&format!("--dry-run --key {key}")));
+    assert!(dry_run("11111111-1111-4111-8111-111111111111").is_err());
+    let of_other_team = key.replace(key.split(':').nth(4).unwrap(), "222222222222");
+    assert!(dry_run(&of_other_team).unwrap_err().contains("the ARN is wrong"));
     let revived = json(&mut import(&format!("--yes --key {key}"))).unwrap();
     assert!(revived["lost_aliases"][0].as_str().unwrap().ends_with("alias/moved"), "{revived}");
     assert_eq!(site.states(&also_doomed), [Exception::NotFound.name()]);
@@ -56,8 +60,8 @@ fn a_key_that_was_destroyed_days_ago_decrypts_again_and_no_other_change_is_undon
     assert_eq!(site.call("key describe moved")["arn"], other[0].key.as_str());
     assert_eq!(site.assert_decrypts(&doomed).len(), 2);
     site.call(&format!("stored-key describe {key} --name disk"));
-    let entry = site.call(&format!("audit list --key {key} --action RestoreKey")).to_string();
-    assert!(entry.contains(r#"{"name":"RevivedBy","value":"dev"}"#), "{entry}");
+    let entry = site.text(&format!("audit list --key {key} --action RestoreKey"));
+    assert!(entry.contains("revived by dev"), "{entry}");
 
     // Without the journal, the older backup is enough.
     site.wait_until_saved();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_audit::annotation::policy_digest;
-use conclave_audit::parameters::{CREATED, OPERATORS, VERSIONS_RESTORED};
+use conclave_audit::parameters::{CREATED, OPERATORS, REVIVED_BY, VERSIONS_RESTORED};
 use conclave_planted_bugs::Bug;
 use conclave_proto::record;
 use conclave_seal::Keyring;
@@ -114,8 +114,8 @@ impl RestoreKey {
         Ok(self.plan_offline(view, keyring, regions)?.map(|planned| planned.result))
     }
 
-    /// The residency rules that have pinned the key, and that the domain lacks. `saved` has the rules
-    /// of the other histories.
+    /// The residency rules that have pinned the key, and would not pin it in this domain. `saved` has
+    /// the rules of the other histories.
     ///
     /// # Errors
     /// [`DecideError`] if the rules cannot be read.
@@ -126,12 +126,14 @@ impl RestoreKey {
         saved: &[Rules],
     ) -> Result<BTreeSet<String>, DecideError> {
         let key = &self.newest.key;
-        let mut names = key.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
+        let pins = key.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
+        let mut names = pins.clone();
         let pinning = saved.iter().flat_map(Rules::iter).filter(|it| it.pins(key.id, &key.tags));
         names.extend(pinning.map(|rule| rule.name().to_owned()));
         if !names.is_empty() {
             let own = Reads::new(view, keyring, &Cache::new(), "").residency()?;
-            names.retain(|name| own.get(name).is_none());
+            names
+                .retain(|name| !own.get(name).is_some_and(|it| it.binds(key.id, &key.tags, &pins)));
         }
         Ok(names)
     }
@@ -209,7 +211,8 @@ impl RestoreKey {
         }
         let MergedKey { mut stored, added, has_unfit_material, .. } =
             MergedKey::new(own.as_deref(), &self.older, &self.newest, self.only_adds);
-        if own.is_none() && self.service().is_some() && saved.state == KeyState::Enabled {
+        let is_salvaged = own.is_none() && self.reviver.is_none();
+        if is_salvaged && self.service().is_some() && saved.state == KeyState::Enabled {
             stored.set_state(KeyState::Enabled);
         }
         if let Some((copies, tombstone)) = stored.copies.as_mut().zip(tombstone) {
@@ -384,7 +387,7 @@ impl ReadOperation for RestoreKey {
         txn.add_resource(txn.key_arn(&self.newest.key));
         if let Some(Reviver { principal, shares }) = &self.reviver {
             txn.require(Feature::RevivedKeys)?;
-            txn.add_parameter("RevivedBy", principal.clone());
+            txn.add_parameter(REVIVED_BY, principal.clone());
             txn.add_parameter(OPERATORS, shares.clone());
         }
         let regions = txn.reads.allowed_regions()?;

@@ -1,5 +1,7 @@
 //! A key as an entry of a journal object has it.
 
+use std::collections::BTreeSet;
+
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::record::{self, JournalEntry, JournalRecord};
 use conclave_seal::Keyring;
@@ -86,11 +88,12 @@ impl SavedKey {
         self.key.to_stored().all_versions().filter(|it| !it.material.is_empty()).count() as u32
     }
 
-    /// Like [`Self::versions_with_material`], without a pending import, which its importer may withdraw.
-    pub fn lasting_versions(&self) -> u32 {
-        let import =
-            self.key.pending.iter().filter(|it| self.key.external && it.material.is_some());
-        self.versions_with_material() - import.count() as u32
+    /// The ids of the versions that have their material, without a pending import, which its importer
+    /// may withdraw. An earlier state matters only if it has one that the later state lacks.
+    pub fn lasting_versions(&self) -> BTreeSet<[u8; 32]> {
+        let import = self.key.pending.as_ref().filter(|_| self.key.external).map(|it| it.id);
+        let held = self.key.all_versions().filter(|it| it.material.is_some());
+        held.map(|version| version.id).filter(|id| Some(*id) != import).collect()
     }
 
     /// Whether the key was disabled.

@@ -153,3 +153,23 @@ fn the_tombstone_of_an_earlier_replica_keeps_only_that_replica_out() {
         assert!(world.decrypts(IE, &ciphertext));
     });
 }
+
+#[test]
+fn a_deletion_waits_for_a_lost_replica_while_the_link_is_idle() {
+    let mut world = World::linked();
+    let backup = world[IE].store.clone();
+    let key = world.create(v1::CreateKeyRequest::default());
+    world.replicate(EU, &key, IE);
+    world.must(EU, schedule_deletion(&key));
+    world[IE].store = backup;
+    world.must(IE, v1::SuspendLinkRequest { name: NAMES[EU].to_owned() });
+    world.link(IE, EU);
+    assert_eq!(world.describe(EU, &key).key_state, "PendingReplicaDeletion");
+    assert!(world.tasks(EU, IE).is_empty());
+    assert_eq!(world.findings(EU).len(), 1);
+
+    world.must(EU, v1::CancelKeyDeletionRequest { key_id: key.clone() });
+    world.drain();
+    world.must(EU, schedule_deletion(&key));
+    assert_eq!(world.describe(EU, &key).key_state, "PendingDeletion");
+}

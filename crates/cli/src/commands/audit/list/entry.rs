@@ -1,6 +1,8 @@
 //! An entry of a listing, as a row of the table and as JSON.
 
 pub(crate) use conclave_analysis::audit::{entry_json as to_json, outcome};
+use conclave_audit::parameters::{REVIVED_BY, parameter};
+use conclave_audit::rejected;
 use conclave_proto::{audit::Entry, v1::ListAuditResponse};
 
 use crate::{output::or_dash, time::utc};
@@ -20,9 +22,17 @@ pub(super) fn to_row(item: &ListAuditResponse) -> [String; 8] {
         entry.action.clone(),
         or_dash(&entry.resources.join(", ")),
         outcome(&entry).to_owned(),
-        or_dash(&short_reason(&entry.reason)),
+        or_dash(&short_reason(&reason_cell(&entry))),
         or_dash(&entry.request_id),
     ]
+}
+
+/// A node writes rejections and revivals in its own name, so their rows name the person here.
+fn reason_cell(entry: &Entry) -> String {
+    let revival = || parameter(entry, REVIVED_BY).map(|by| format!("revived by {by}"));
+    let by_node = entry.reason.is_empty() && entry.principal.starts_with("node/");
+    let note = by_node.then(|| rejected::summarize(entry).or_else(revival));
+    note.flatten().unwrap_or_else(|| entry.reason.clone())
 }
 
 /// The first sentence of a reason, cut to the width of the column. A denial begins at its cause,
