@@ -71,6 +71,8 @@ pub enum Bug {
     SharesNotEscrowed,
     /// A member without the pending root key demands that key from a new member.
     UnheldRootDemanded,
+    /// A restarted member asks a new member to prove a root key that a later rekey has replaced.
+    ReplacedRootDemanded,
     /// A leaving node generates the next root key.
     LeavingNodeDeals,
     /// A node tries to unwrap only its newest share.

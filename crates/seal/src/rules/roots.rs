@@ -86,7 +86,10 @@ pub enum DoubtfulName {
 ///
 /// A node that lacks the newest key cannot tell a new member from the removed machine, any more than
 /// it could before it learned of the removal. It must accept the new member, which may be the only
-/// possible leader.
-pub fn demands_newest_root(name: DoubtfulName, holds_newest: bool) -> bool {
-    name == DoubtfulName::Former || holds_newest || Bug::UnheldRootDemanded.is_active()
+/// possible leader. So must a node that does not serve yet: a later dealing may have replaced the newest
+/// one of its records, and the new member has then deleted that key.
+pub fn demands_newest_root(name: DoubtfulName, holds_newest: bool, serves: bool) -> bool {
+    name == DoubtfulName::Former
+        || holds_newest && (serves || Bug::ReplacedRootDemanded.is_active())
+        || Bug::UnheldRootDemanded.is_active()
 }

@@ -117,6 +117,7 @@ impl Credentials {
     /// Sets the identity key of the domain. Removed nodes recognize this node by the key.
     pub(crate) fn set_identity_key(&self, identity: IdentityKey) {
         *self.identity.write() = Some(identity);
+        self.version.fetch_add(1, Ordering::SeqCst);
     }
 
     /// A copy of the identity key, while this node is open.
@@ -146,7 +147,7 @@ impl Credentials {
         roots
     }
 
-    /// Increases with each change of the root keys or of the former members.
+    /// Increases with each change of the keys or of the former members.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
     }
@@ -176,9 +177,10 @@ impl Credentials {
         let PeerProof { frame, exporter, from_client, name, .. } = proof;
         let binding = Binding { exporter, from_client: *from_client, name };
         let doubt = self.doubtful_names.read().get(name).copied();
+        let serves = self.identity.read().is_some();
         let roots = self.roots();
-        let demanded =
-            doubt.filter(|(doubt, newest)| demands_newest_root(*doubt, roots.contains(*newest)));
+        let demanded = doubt
+            .filter(|(doubt, newest)| demands_newest_root(*doubt, roots.contains(*newest), serves));
         let is_valid =
             |epoch| demanded.is_none_or(|(_, newest)| epoch >= newest) && is_valid(epoch);
         roots.proves_open(frame, &binding, is_valid)

@@ -102,8 +102,9 @@ impl Node {
         let (epochs, common) = (&self.records.epochs, self.roots.and(peer.roots));
         let newest = epochs.newest().number;
         let is_new = self.records.voters.has(peer.id) && !epochs.complete.holders.has(peer.id);
+        let (holds_newest, serves) = (self.roots.has(newest), self.serves_with.is_some());
         let needs_newest =
-            is_new && rules::demands_newest_root(DoubtfulName::New, self.roots.has(newest));
+            is_new && rules::demands_newest_root(DoubtfulName::New, holds_newest, serves);
         common.iter().any(|root| !needs_newest || root >= newest)
     }
 

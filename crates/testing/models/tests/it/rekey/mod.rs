@@ -129,6 +129,11 @@ fn the_search_finds_each_planted_bug() {
         (Bug::StrandedMemberIgnored, Bounds { slow_nodes: 1, ..HSMS }, "not open"),
         (Bug::LastShareDeleted, OLD_DEALERS, "has deleted its last share"),
         (Bug::CompleteRootNotWrapped, one_rekey(HSMS), "have no root key in common"),
+        (
+            Bug::ReplacedRootDemanded,
+            Bounds { slow_nodes: 1, crashes: 2, ..HSMS },
+            "operator recover",
+        ),
         (Bug::UnheldRootDemanded, one_rekey(HSMS), "have no root key in common"),
         (Bug::SharesNotEscrowed, one_rekey(HSMS), "lacks the pending root key"),
         (Bug::AnyMajorityPromised, Bounds { has_wraps: false, ..HSMS }, "a promised majority"),
