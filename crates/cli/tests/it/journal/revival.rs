@@ -4,6 +4,7 @@ use std::fs;
 
 use conclave_input::time::DAY_SECS;
 use conclave_proto::Exception;
+use serde_json::{Value, json};
 
 use super::stored_keys::allow_stored_keys;
 use crate::harness::faults::clock::restart_with_fake_clocks;
@@ -73,4 +74,52 @@ fn a_key_that_was_destroyed_days_ago_decrypts_again_and_no_other_change_is_undon
         1
     );
     site.assert_decrypts(&also_doomed);
+}
+
+#[test]
+#[ignore = "long: a further fault"]
+fn a_revival_warns_of_an_ended_pin_a_deleted_stored_key_and_an_abandoned_history() {
+    if !ready() {
+        return;
+    }
+    let mut site = Site::with_folder(1, &["--regions", "paris"]);
+    let clock = restart_with_fake_clocks(&mut site.cluster).remove(0);
+    site.cluster.extend_env(clock.env());
+    allow_stored_keys(&site);
+    let create = |alias: &str| site.call(&format!("key create --alias {alias}"))["key_id"].take();
+    let [pinned, stays, rejected] = ["pinned", "stays", "rejected"].map(create);
+    let stored = site.call("stored-key create stays --name disk")["stored_key_id"].take();
+    let rules = site.path("rules.toml");
+    let pin = |site: &Site, keys: Value| {
+        fs::write(&rules, format!("[residency.fr]\nregions = ['paris']\nkeys = {keys}\n")).unwrap();
+        site.call(&format!("apply -f {} --yes", rules.display()));
+    };
+    pin(&site, json!([pinned, stays]));
+    site.turn_on("follow");
+    let old = site.path("old").display().to_string();
+    let until = site.mark_time();
+    site.call("alias create mistake rejected");
+    site.call(&format!("backup create --to {old}"));
+    site.wait_until_saved();
+    site.destroy();
+    site.restore(&["--until", &until]);
+    site.call("recover admit-clients");
+
+    site.call("stored-key destroy stays --name disk --deactivate");
+    for alias in ["pinned", "rejected"] {
+        site.call(&format!("key schedule-deletion {alias} --days 7"));
+    }
+    site.wait_until_saved();
+    clock.shift(32 * i64::from(DAY_SECS)).unwrap();
+    site.cluster.accept_clocks(&["n1"]);
+    wait_for("the deletions", LONG, || {
+        (["DestroyKey", "DeleteStoredKey"].map(|it| site.audited(it).len()) == [2, 1]).then_some(())
+    });
+    pin(&site, json!([stays]));
+
+    let line = format!("backup import-keys {old} --dry-run --account 000000000000");
+    let plan = json(&mut site.with_shares(&line)).unwrap()["journal"].take();
+    assert_eq!(plan["missing_rules"], json!({ pinned.as_str().unwrap(): ["fr"] }), "{plan}");
+    assert_eq!(plan["stored_keys"]["maybe_deleted"], json!([stored]), "{plan}");
+    assert!(plan["from_other_history"].as_array().unwrap().contains(&rejected), "{plan}");
 }

@@ -1,5 +1,6 @@
 //! Under the mode `require`, generated material protects nothing until it is saved.
 
+use conclave_kms::journal::Reviver;
 use conclave_kms::links::FollowUp;
 use conclave_kms::{KeySpec, KeyUsage};
 use conclave_proto::RefusalCause;
@@ -177,6 +178,10 @@ fn a_managed_key_waits_and_comes_back_enabled() {
         assert_unsaved(service.call("uma", encrypt(ALIAS, b"x")), "KMSInvalidStateException");
         service.save_keys();
         assert_eq!(service.version_in_use(ALIAS), 2);
+
+        let request = service.restore_requests(&entries).remove(0);
+        let revival = request.revived_by(Some(Reviver::default()));
+        assert!(revival.preview(&backup, &service.keyring, None).unwrap().unwrap().is_disabled);
 
         service.store = unregistered;
         service.call("olga", register("aud")).reply.unwrap();
