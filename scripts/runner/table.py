@@ -108,6 +108,12 @@ STEPS = [
         uses_binary=False,
     ),
     Check(
+        "histories",
+        "CONCLAVE_HISTORIES=10000 optimized_nextest --profile soak --filterset 'test(no_history_breaks)'",
+        "10,000 histories of restores, imports and links",
+        uses_binary=False,
+    ),
+    Check(
         "neighbours",
         'test_threads="$((3 * $(nproc)))" run_tests both neighbours::table::',
         "each neighbour of a node against each way to fail",

@@ -13,6 +13,8 @@ use crate::recovery::Recovery;
 use crate::start::{PLACES, Start};
 use crate::world::{COPY, World};
 
+/// The number of fixed seeds, unless `CONCLAVE_HISTORIES` has another.
+const SHORT_COUNT: u64 = 24;
 const STEPS: usize = 30;
 /// A region that neither domain allows at first.
 const EMERGENCY_REGION: &str = "syd";
@@ -93,8 +95,10 @@ struct Theme {
 #[test]
 fn no_history_breaks_a_rule() {
     let levels = Levels::having(Feature::ContinuousBackup);
-    let seeds = Seeds::from_env((0..24).chain(levels.older_seeds()));
-    let threads = if seeds.is_fixed() { 1 } else { available_parallelism().unwrap().get() };
+    let count = std::env::var("CONCLAVE_HISTORIES").map_or(SHORT_COUNT, |it| it.parse().unwrap());
+    let seeds = Seeds::from_env((0..count).chain(levels.older_seeds()));
+    let is_short = seeds.is_fixed() && count == SHORT_COUNT;
+    let threads = if is_short { 1 } else { available_parallelism().unwrap().get() };
     let outcomes: Vec<_> = thread::scope(|scope| {
         let searches: Vec<_> =
             (0..threads).map(|_| scope.spawn(|| search(&seeds, &levels))).collect();
