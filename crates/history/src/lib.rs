@@ -22,7 +22,7 @@ mod staged;
 mod takeover;
 
 pub use error::{Need, PlanError};
-pub use restore::found::{Found, FoundBackup, JournalHome, Query, Snapshot};
+pub use restore::files::{FoundBackup, JournalHome, Query, RepositoryFiles, Snapshot};
 pub use restore::import::{ImportPlan, plan_import};
 pub use restore::plan::{JournalOptions, RestorePlan, find_kept_end, plan_restore};
 pub use restore::source::Source;

@@ -29,7 +29,7 @@ pub struct Query {
 
 /// The contents of one or more copies of a repository.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct RepositoryFiles {
     /// The repositories that were read.
     pub locations: Vec<String>,
     /// The objects outside [`Query::known`].
@@ -47,7 +47,7 @@ pub struct Found {
 /// An authentic backup in one of the repositories.
 #[derive(Debug)]
 pub struct FoundBackup {
-    /// The position of the repository in [`Found::locations`].
+    /// The position of the repository in [`RepositoryFiles::locations`].
     pub repository: usize,
     pub(super) signed: SignedManifest,
     /// Names the history.
@@ -108,7 +108,7 @@ impl Query {
     }
 }
 
-impl Found {
+impl RepositoryFiles {
     /// Adds the backups that `signer` has signed in the `repository`, a position in [`Self::locations`].
     pub fn add_backups(&mut self, repository: usize, catalog: &Catalog, signer: DomainId) {
         for listed in catalog.backups() {

@@ -4,7 +4,7 @@ use conclave_proto::record::StagedKeys;
 use zeroize::Zeroizing;
 
 use crate::error::PlanError;
-use crate::restore::found::{Found, Query};
+use crate::restore::files::{Query, RepositoryFiles};
 use crate::restore::preview::Preview;
 use crate::restore::source::Source;
 use crate::restore::summary::JournalSummary;
@@ -26,7 +26,7 @@ pub struct ImportPlan {
 /// If the snapshot is unusable, or [`PlanError::Needs`].
 pub fn plan_import(
     live: Source<'_>,
-    found: &Found,
+    found: &RepositoryFiles,
     shares: &[Zeroizing<String>],
 ) -> Result<ImportPlan, PlanError> {
     let known = Query::for_import(live)?.known;

@@ -17,7 +17,7 @@ use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::error::PlanError;
-use crate::restore::found::FoundBackup;
+use crate::restore::files::FoundBackup;
 use crate::shares::{decrypt_roots, open_backup};
 
 /// The keyring of the source, and the keys of the backups and objects that were needed so far.

@@ -1,6 +1,6 @@
 //! The plan of a restore, a recovery, a promotion or an import. `plan` has the order of the steps.
 
-pub(crate) mod found;
+pub(crate) mod files;
 pub(crate) mod import;
 pub(crate) mod keyrings;
 pub(crate) mod plan;

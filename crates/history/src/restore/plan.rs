@@ -23,7 +23,7 @@ use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::error::PlanError;
-use crate::restore::found::{Found, Query};
+use crate::restore::files::{Query, RepositoryFiles};
 use crate::restore::preview::Preview;
 use crate::restore::replay::{Replay, find_replaced_entry};
 use crate::restore::source::Source;
@@ -81,7 +81,7 @@ struct Planner<'a> {
 /// If a record is unreadable.
 pub fn find_kept_end(
     source: Source<'_>,
-    found: &Found,
+    found: &RepositoryFiles,
     options: &JournalOptions,
 ) -> Result<Option<u64>, PlanError> {
     let unconfirmed = select_unconfirmed(source, &found.unconfirmed)?;
@@ -102,7 +102,7 @@ pub fn find_kept_end(
 pub fn plan_restore(
     source: Source<'_>,
     kept: Option<Source<'_>>,
-    found: &Found,
+    found: &RepositoryFiles,
     shares: &[Zeroizing<String>],
     options: &JournalOptions,
 ) -> Result<RestorePlan, PlanError> {
@@ -141,7 +141,7 @@ pub fn plan_restore(
 impl<'a> Planner<'a> {
     fn new(
         source: Source<'a>,
-        found: &'a Found,
+        found: &'a RepositoryFiles,
         shares: &'a [Zeroizing<String>],
         options: &'a JournalOptions,
     ) -> Result<Self, PlanError> {

@@ -10,7 +10,7 @@ use conclave_proto::record::{JournalEntry, JournalRecord, LogRange, StagedKeys};
 use conclave_store::{Kind, MemoryStore, RecordId, SavedChange, View, WriteOp, public};
 
 use crate::error::{PlanError, UNREADABLE_KEYS};
-use crate::restore::found::{FoundBackup, KEY_KINDS};
+use crate::restore::files::{FoundBackup, KEY_KINDS};
 use crate::restore::keyrings::Keyrings;
 use crate::restore::preview::SavedContext;
 

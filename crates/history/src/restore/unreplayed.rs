@@ -13,7 +13,7 @@ use conclave_store::SavedChange;
 use zeroize::Zeroizing;
 
 use crate::error::PlanError;
-use crate::restore::found::{Found, FoundBackup};
+use crate::restore::files::{FoundBackup, RepositoryFiles};
 use crate::restore::keyrings::Keyrings;
 use crate::restore::preview::Preview;
 use crate::restore::salvage::Salvage;
@@ -34,7 +34,7 @@ pub(super) struct Unreplayed<'a> {
 }
 
 impl<'a> Unreplayed<'a> {
-    pub(super) fn new(found: &'a Found) -> Self {
+    pub(super) fn new(found: &'a RepositoryFiles) -> Self {
         Self { journal: found.journal.clone(), backups: found.backups(), newer: Vec::new() }
     }
 

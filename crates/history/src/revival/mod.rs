@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 use self::selection::{Selection, Wanted};
 use self::timeline::{Event, Rank, Timeline};
 use crate::error::PlanError;
-use crate::restore::found::{Found, FoundBackup};
+use crate::restore::files::{FoundBackup, RepositoryFiles};
 use crate::restore::import::ImportPlan;
 use crate::restore::keyrings::Keyrings;
 use crate::restore::preview::{Preview, SavedContext};
@@ -36,7 +36,7 @@ const SIGNING_MS_MAX: u64 = 60 * 60 * 1_000;
 /// A revival that is being planned.
 pub struct Revival<'a> {
     live: Source<'a>,
-    found: &'a Found,
+    found: &'a RepositoryFiles,
     keyrings: Keyrings<'a>,
     lineage: Lineage,
     wanted: Wanted,
@@ -69,7 +69,7 @@ impl<'a> Revival<'a> {
     pub fn new(
         live: Source<'a>,
         keyring: &'a Keyring,
-        found: &'a Found,
+        found: &'a RepositoryFiles,
         shares: &'a [Zeroizing<String>],
         selection: &Selection,
     ) -> Result<Self, PlanError> {

@@ -9,7 +9,7 @@ use conclave_backup::{
     ListedBackup, Manifest, ObjectName, SignedManifest, encode_manifest,
 };
 use conclave_crypto::{Key, SeededEntropy, SigningKey};
-use conclave_history::{Found, JournalTerms, PlanError, Query, Snapshot};
+use conclave_history::{JournalTerms, PlanError, Query, RepositoryFiles, Snapshot};
 use conclave_proto::v1::BackupManifest;
 use conclave_seal::{DomainId, OperatorKeyRecord};
 use conclave_store::{MemoryStore, View};
@@ -139,8 +139,8 @@ impl Repository {
         journal
     }
 
-    pub(crate) fn read(&self, query: &Query) -> Found {
-        let mut found = Found::default();
+    pub(crate) fn read(&self, query: &Query) -> RepositoryFiles {
+        let mut found = RepositoryFiles::default();
         found.locations = vec!["memory".to_owned()];
         found.add_backups(0, &self.catalog(), query.signer);
         found.journal = self.read_journal(query.signer, &query.known);
@@ -158,8 +158,8 @@ impl Repository {
     /// Calls `plan` until it has all the snapshots that it needs.
     pub(crate) fn plan<Plan>(
         &self,
-        mut found: Found,
-        plan: impl Fn(&Found) -> Result<Plan, PlanError>,
+        mut found: RepositoryFiles,
+        plan: impl Fn(&RepositoryFiles) -> Result<Plan, PlanError>,
     ) -> Plan {
         loop {
             match plan(&found) {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_backup::{BackupError, Journal, JournalCoverage, Location, Manifest, Repository};
-use conclave_history::{Found, JournalHome, PlanError, Query, Snapshot};
+use conclave_history::{JournalHome, PlanError, Query, RepositoryFiles, Snapshot};
 use conclave_replica::recovery::{Source, read_keeping};
 use conclave_seal::DomainId;
 use conclave_store::{MemoryStore, ReadError};
@@ -64,8 +64,8 @@ pub(super) struct Repositories<'a>(pub(super) &'a [&'a Repository]);
 
 impl Repositories<'_> {
     /// A repository that fails is named in the result.
-    pub(super) async fn read(&self, query: &Query) -> Found {
-        let mut found = Found::default();
+    pub(super) async fn read(&self, query: &Query) -> RepositoryFiles {
+        let mut found = RepositoryFiles::default();
         found.locations = self.0.iter().map(|it| it.location().to_string()).collect();
         // The domain may still be writing, and a backup that is newer than the objects looks like a gap.
         for (position, repository) in self.0.iter().enumerate() {
@@ -85,8 +85,8 @@ impl Repositories<'_> {
     /// Calls `plan` until it has all the snapshots that it needs.
     pub(super) async fn plan<Plan>(
         &self,
-        mut found: Found,
-        plan: impl Fn(&Found) -> Result<Plan, PlanError>,
+        mut found: RepositoryFiles,
+        plan: impl Fn(&RepositoryFiles) -> Result<Plan, PlanError>,
     ) -> Result<Plan, PlanError> {
         loop {
             let need = match plan(&found) {
