@@ -10,11 +10,13 @@
 
 #[cfg(target_os = "linux")]
 pub(crate) mod archived_changes;
+#[cfg(target_os = "linux")]
 pub(crate) mod journal_flags;
 #[cfg(target_os = "linux")]
 mod offline;
 #[cfg(target_os = "linux")]
 pub(crate) mod saved_keys;
+#[cfg(target_os = "linux")]
 pub(crate) mod serving;
 
 use clap::Subcommand;
