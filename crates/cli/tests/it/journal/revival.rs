@@ -82,7 +82,7 @@ fn a_revival_warns_of_an_ended_pin_a_deleted_stored_key_and_an_abandoned_history
     if !ready() {
         return;
     }
-    let mut site = Site::with_folder(1, &["--regions", "paris"]);
+    let mut site = Site::with_folder(1, &["--regions", "local"]);
     let clock = restart_with_fake_clocks(&mut site.cluster).remove(0);
     site.cluster.extend_env(clock.env());
     allow_stored_keys(&site);
@@ -91,7 +91,7 @@ fn a_revival_warns_of_an_ended_pin_a_deleted_stored_key_and_an_abandoned_history
     let stored = site.call("stored-key create stays --name disk")["stored_key_id"].take();
     let rules = site.path("rules.toml");
     let pin = |site: &Site, keys: Value| {
-        fs::write(&rules, format!("[residency.fr]\nregions = ['paris']\nkeys = {keys}\n")).unwrap();
+        fs::write(&rules, format!("[residency.fr]\nregions = ['local']\nkeys = {keys}\n")).unwrap();
         site.call(&format!("apply -f {} --yes", rules.display()));
     };
     pin(&site, json!([pinned, stays]));
