@@ -89,7 +89,7 @@ fn nobody_is_locked_out_of_five_voters_with_hsms() {
 #[test]
 fn nobody_is_locked_out_of_five_voters_with_operators() {
     let five = Bounds { voters: 5, crashes: 2, ..OPERATORS };
-    assert_holds(Bounds { rekeys: 1, ..five }, Bounds { rekeys: 3, ..five });
+    assert_holds(Bounds { rekeys: 1, ..five }, five);
 }
 
 #[test]
