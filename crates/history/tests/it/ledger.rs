@@ -25,6 +25,8 @@ pub(crate) type Materials = BTreeSet<Material>;
 pub(crate) struct Ledger {
     /// The material that has been a version, and so may protect data, with the region where it began.
     pub(crate) origins: BTreeMap<Material, &'static str>,
+    /// Where each generated version was first held. It may wait there, while a restored copy releases it.
+    pub(crate) generated_in: BTreeMap<Material, &'static str>,
     /// The material that somebody has deleted in any history.
     pub(crate) deleted: BTreeSet<(usize, Material)>,
     /// The material that somebody has imported again after its deletion.

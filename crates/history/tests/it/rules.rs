@@ -37,6 +37,9 @@ impl World {
                 key.backing_keys.iter().map(|it| Material { record: *record, id: it.id.clone() });
             versions.extend(listed.filter(|it| held.contains(it)));
             for material in materials_of(*record, key) {
+                if !key.external {
+                    self.ledger.generated_in.entry(material.clone()).or_insert(site.region);
+                }
                 self.ledger
                     .holders
                     .entry((site.domain, material))
@@ -310,6 +313,7 @@ impl World {
         for material in self.held(at).iter().filter(|it| !it.id.is_empty()) {
             let report = history.report_key(&material.owner()).unwrap();
             let origin = self.ledger.origins.get(material);
+            let origin = origin.map(|it| self.ledger.generated_in.get(material).unwrap_or(it));
             let is_true =
                 !report.gaps.is_empty() || origin.is_none_or(|it| report.regions.contains(*it));
             assert!(is_true, "rule 5: a complete report lacks a region\n{material:?} {origin:?}");
