@@ -82,18 +82,24 @@ fn a_revival_warns_of_an_ended_pin_a_deleted_stored_key_and_an_abandoned_history
     if !ready() {
         return;
     }
-    let mut site = Site::with_folder(1, &["--regions", "local"]);
+    let mut site = Site::with_folder(1, &[]);
     let clock = restart_with_fake_clocks(&mut site.cluster).remove(0);
     site.cluster.extend_env(clock.env());
     allow_stored_keys(&site);
     let create = |alias: &str| site.call(&format!("key create --alias {alias}"))["key_id"].take();
     let [pinned, stays, rejected] = ["pinned", "stays", "rejected"].map(create);
     let stored = site.call("stored-key create stays --name disk")["stored_key_id"].take();
-    let rules = site.path("rules.toml");
+    let rules = site.path("rules");
+    fs::create_dir(&rules).unwrap();
     let pin = |site: &Site, keys: Value| {
-        fs::write(&rules, format!("[residency.fr]\nregions = ['local']\nkeys = {keys}\n")).unwrap();
+        fs::write(
+            rules.join("fr.toml"),
+            format!("[residency.fr]\nregions = ['local']\nkeys = {keys}\n"),
+        )
+        .unwrap();
         site.call(&format!("apply -f {} --yes", rules.display()));
     };
+    json(&mut site.with_shares("domain set --regions local")).unwrap();
     pin(&site, json!([pinned, stays]));
     site.turn_on("follow");
     let old = site.path("old").display().to_string();
