@@ -19,6 +19,7 @@
 
 mod append;
 mod chain_entries;
+mod missing_entries;
 mod poll_fence;
 mod sender;
 mod snapshot;

@@ -2,8 +2,7 @@
 //!
 //! The audit log is a hash chain, and a snapshot contains only the end of the chain. So the steps
 //! are: receive and verify the file, fetch the missing *chain entries* from the leader or another
-//! member, then give both to openraft for the install. A new node fetches only the newest segment,
-//! and leaves the older history to [`crate::history`].
+//! member, then give both to openraft for the install.
 //!
 //! openraft learns of the snapshot only after all network transfers. So a leader that fails midway
 //! causes a retry, and does not stop this node.
@@ -15,24 +14,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_audit::Head;
 use conclave_planted_bugs::Bug;
-use conclave_proto::Feature;
-use conclave_proto::audit::ChainEntry;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
-use futures::TryFutureExt;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
+use super::missing_entries::{failed, fetch_missing_entries};
 use super::sender::malformed;
 use crate::codec;
 use crate::core::Core;
-use crate::history::HistorySource;
 use crate::network::{PeerCaller, check, is_possible};
-use crate::snapshot::{ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError, StagedEntries};
-use crate::types::{LogId, RaftId, Types, Vote};
+use crate::snapshot::{ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError};
+use crate::types::{LogId, Types, Vote};
 
 /// The timeout for each chunk, because a stalled sender blocks all other snapshots.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -191,95 +186,4 @@ async fn receive_file(
         ));
     }
     Ok(received)
-}
-
-/// Fetches the chain entries that the install needs, from the sender or else from the other members.
-///
-/// A node with entries leaves a gap only if no member can send the rest, because the node may count
-/// as a complete copy. Without the gap, a partial leader could never bring the node up.
-async fn fetch_missing_entries(
-    core: &Arc<Core>,
-    sender: RaftId,
-    applied: Head,
-    snapshot: &ReceivedSnapshot,
-) -> Result<StagedEntries, Status> {
-    let from =
-        if applied.size < snapshot.chain_start.size { &snapshot.chain_start } else { &applied };
-    if from.size > snapshot.chain_end.size {
-        return Err(failed(SnapshotError::ChainMismatch));
-    }
-    // Use the snapshot's membership, because a new learner knows no other nodes.
-    let mut sources = HistorySource::all(core, snapshot.meta().last_membership.membership());
-    sources.sort_by_key(|source| source.id != sender);
-    let all = stage_from(core, &sources, from.clone(), snapshot);
-    if !Feature::PartialHistory.is_in(snapshot.feature_level)
-        || from.size >= snapshot.newest_segment.first
-    {
-        return all.await;
-    }
-    let newest = stage_newest_segment(core, &sources, snapshot);
-    match applied.size {
-        0 => newest.or_else(|_| all).await,
-        _ => all.or_else(|_| newest).await,
-    }
-}
-
-async fn stage_newest_segment(
-    core: &Core,
-    sources: &[HistorySource],
-    snapshot: &ReceivedSnapshot,
-) -> Result<StagedEntries, Status> {
-    let newest = snapshot.newest_segment;
-    let mut last = no_source();
-    for source in sources {
-        let staged = async {
-            let start = source.segment_start(core, newest.number).await?;
-            if start.head.size != newest.first {
-                return Err(Status::internal("the segment begins at another entry"));
-            }
-            let sources = std::slice::from_ref(source);
-            Ok(stage_from(core, sources, start.head.clone(), snapshot).await?.after_gap(start))
-        };
-        match staged.await {
-            Ok(staged) => return Ok(staged),
-            Err(status) => last = status,
-        }
-    }
-    tracing::warn!(status = %last, "cannot fetch the newest audit segment for a snapshot");
-    Err(last)
-}
-
-/// Collects the entries between `from` and the snapshot's chain end.
-async fn stage_from(
-    core: &Core,
-    sources: &[HistorySource],
-    from: Head,
-    snapshot: &ReceivedSnapshot,
-) -> Result<StagedEntries, Status> {
-    let stager = core.snapshots.stage_entries(from, snapshot.chain_end.clone());
-    let (mut stager, mut last) = (stager.map_err(failed)?, no_source());
-    for source in sources {
-        let (first, end) = stager.missing();
-        if first == end {
-            break;
-        }
-        let push = |entry: &ChainEntry| stager.push(entry).map_err(failed);
-        if let Err(status) = source.read_entries(core, first..end, push).await {
-            tracing::warn!(node = source.node.name, %status, "cannot fetch the audit entries for a snapshot");
-            last = status;
-        }
-    }
-    if stager.missing().0 < stager.missing().1 {
-        return Err(last);
-    }
-    stager.finish().map_err(failed)
-}
-
-fn no_source() -> Status {
-    Status::unavailable("no member has the audit entries that this snapshot needs")
-}
-
-fn failed(error: SnapshotError) -> Status {
-    tracing::error!(%error, "cannot receive a snapshot; the leader will try again");
-    Status::internal(error.to_string())
 }

@@ -16,11 +16,11 @@ use std::path::PathBuf;
 
 use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_audit::{Head, check_chain_entry};
-use conclave_store::SegmentPosition;
+use conclave_store::{AuditStart, SegmentPosition};
 use prost::Message;
 
 use super::error::SnapshotError;
-use super::staging::{EntryStager, STAGED_ENTRIES, StagedEntries};
+use super::staging::{ENTRIES_BEFORE_GAP, EntryStager, STAGED_ENTRIES, StagedEntries};
 use super::store::{
     CheckedSnapshot, PendingInstall, RECEIVING, Snapshot, SnapshotData, SnapshotStore,
 };
@@ -39,8 +39,8 @@ pub(crate) struct IncomingSnapshot {
 /// A completely received and verified snapshot.
 pub(crate) struct ReceivedSnapshot {
     current: CheckedSnapshot,
-    /// The chain before the oldest entry that is not archived.
-    pub(crate) chain_start: Head,
+    /// The oldest entry that is not archived.
+    pub(crate) audit_start: AuditStart,
     pub(crate) chain_end: Head,
     pub(crate) newest_segment: SegmentPosition,
     pub(crate) feature_level: u32,
@@ -68,8 +68,11 @@ impl ReceivedSnapshot {
         self.current.fingerprint.sha256
     }
 
-    /// Adds the missing chain entries, which makes the snapshot ready to install.
-    pub(crate) fn with_entries(self, entries: StagedEntries) -> Result<Snapshot, SnapshotError> {
+    /// Adds the missing chain entries, oldest first, which makes the snapshot ready to install.
+    pub(crate) fn with_entries(
+        self,
+        entries: Vec<StagedEntries>,
+    ) -> Result<Snapshot, SnapshotError> {
         let CheckedSnapshot { meta, path, fingerprint, .. } = self.current;
         let file = File::open(&path).on(&path)?;
         let received = Some(PendingInstall { path, entries });
@@ -87,7 +90,8 @@ impl SnapshotStore {
     /// Removes what a transfer has left. A snapshot that stayed would outlast the retirement of its
     /// domain keys.
     pub(crate) fn discard_incoming(&self) {
-        for path in [RECEIVING, STAGED_ENTRIES].map(|name| self.dir.join(name)) {
+        for path in [RECEIVING, STAGED_ENTRIES, ENTRIES_BEFORE_GAP].map(|name| self.dir.join(name))
+        {
             if let Err(error) = fs::remove_file(&path)
                 && error.kind() != ErrorKind::NotFound
             {
@@ -102,7 +106,16 @@ impl SnapshotStore {
         from: Head,
         target: Head,
     ) -> Result<EntryStager, SnapshotError> {
-        EntryStager::create(&self.dir, from, target)
+        EntryStager::create(self.dir.join(STAGED_ENTRIES), from, target)
+    }
+
+    /// Like [`Self::stage_entries`], for entries that end somewhere before `target`.
+    pub(crate) fn stage_before_gap(
+        &self,
+        from: Head,
+        target: Head,
+    ) -> Result<EntryStager, SnapshotError> {
+        EntryStager::create(self.dir.join(ENTRIES_BEFORE_GAP), from, target)
     }
 
     /// Syncs and verifies the received file.
@@ -114,7 +127,7 @@ impl SnapshotStore {
         let (RestoredState { state, audit_start, .. }, current) = self.check(&incoming.path)?;
         Ok(ReceivedSnapshot {
             current,
-            chain_start: audit_start.head,
+            audit_start,
             chain_end: state.head().clone(),
             newest_segment: state.segment(),
             feature_level: state.feature_level(),
@@ -171,7 +184,7 @@ impl SnapshotStore {
 fn append_entries(
     applied: &AppliedState,
     restored: &RestoredState,
-    staged: &StagedEntries,
+    parts: &[StagedEntries],
 ) -> Result<(), SnapshotError> {
     let mut position = applied.read(|content| content.state.segment());
     let mut audit_log = applied.audit_log();
@@ -183,20 +196,26 @@ fn append_entries(
         audit_log.skip_to(start.clone())?;
         position = begin(start.segment, start.head.size);
     }
-    if let Some(until) = staged.after_gap.as_ref().filter(|it| audit_log.end() < it.head.size) {
-        audit_log.leave_gap(until.clone())?;
-        position = begin(until.segment, until.head.size);
-    }
-    staged.for_each(audit_log.end(), |entry| {
-        check_chain_entry(&audit_log.head().hash, audit_log.end(), &entry)
-            .map_err(|_| SnapshotError::ChainMismatch)?;
-        advance_position(&mut position, entry.index, (FRAME_OVERHEAD + entry.encoded_len()) as u64);
-        audit_log.append(position.number, &entry)?;
-        if audit_log.pending_bytes() >= WRITE_BYTES {
-            audit_log.write()?;
+    for staged in parts {
+        if let Some(until) = staged.after_gap.as_ref().filter(|it| audit_log.end() < it.head.size) {
+            audit_log.leave_gap(until.clone())?;
+            position = begin(until.segment, until.head.size);
         }
-        Ok(())
-    })?;
+        staged.for_each(audit_log.end(), |entry| {
+            check_chain_entry(&audit_log.head().hash, audit_log.end(), &entry)
+                .map_err(|_| SnapshotError::ChainMismatch)?;
+            advance_position(
+                &mut position,
+                entry.index,
+                (FRAME_OVERHEAD + entry.encoded_len()) as u64,
+            );
+            audit_log.append(position.number, &entry)?;
+            if audit_log.pending_bytes() >= WRITE_BYTES {
+                audit_log.write()?;
+            }
+            Ok(())
+        })?;
+    }
     audit_log.sync()?;
     // The segment position must match the position on the snapshot's creator. Otherwise segments
     // would begin at different entries on different nodes.

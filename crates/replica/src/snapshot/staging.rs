@@ -2,14 +2,15 @@
 //!
 //! The audit log is a hash chain of *chain entries*, and a snapshot contains only the end of the
 //! chain. The receiver collects the missing entries here, and the install copies them to the audit
-//! log. So a failed transfer leaves the audit log untouched.
+//! log. So a failed transfer leaves the audit log untouched. The disk has these entries twice for a
+//! moment, so a node that lacks many of them stages only those on both sides of a *gap*.
 //!
 //! Each entry is verified against the chain on arrival. The file has the frames of an audit log
 //! file, without the header. The end of the transfer or the next start removes the file.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD, Reader, encode_frame};
 use conclave_audit::{Head, check_chain_entry};
@@ -20,6 +21,7 @@ use crate::audit_log::ChainPosition;
 use crate::disk::{OnFile, create_file};
 
 pub(super) const STAGED_ENTRIES: &str = "entries.tmp";
+pub(super) const ENTRIES_BEFORE_GAP: &str = "before-gap.tmp";
 
 /// Collects the chain entries between the end of the local audit log and the snapshot's chain end.
 pub(crate) struct EntryStager {
@@ -40,8 +42,7 @@ pub(crate) struct StagedEntries {
 }
 
 impl EntryStager {
-    pub(super) fn create(dir: &Path, from: Head, target: Head) -> Result<Self, SnapshotError> {
-        let path = dir.join(STAGED_ENTRIES);
+    pub(super) fn create(path: PathBuf, from: Head, target: Head) -> Result<Self, SnapshotError> {
         let file = BufWriter::new(create_file(&path).on(&path)?);
         Ok(Self { path, file, first: from.size, at: from, target })
     }
@@ -66,10 +67,15 @@ impl EntryStager {
     }
 
     /// Fails unless the entries reach the snapshot's chain end.
-    pub(crate) fn finish(mut self) -> Result<StagedEntries, SnapshotError> {
+    pub(crate) fn finish(self) -> Result<StagedEntries, SnapshotError> {
         if self.at != self.target {
             return Err(SnapshotError::ChainMismatch);
         }
+        self.finish_before_gap()
+    }
+
+    /// Ends with the entries so far.
+    pub(crate) fn finish_before_gap(mut self) -> Result<StagedEntries, SnapshotError> {
         self.file.flush().on(&self.path)?;
         Ok(StagedEntries { path: self.path, first: self.first, end: self.at.size, after_gap: None })
     }

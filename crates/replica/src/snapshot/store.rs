@@ -52,7 +52,7 @@ pub(crate) struct SnapshotData {
 
 pub(super) struct PendingInstall {
     pub(super) path: PathBuf,
-    pub(super) entries: StagedEntries,
+    pub(super) entries: Vec<StagedEntries>,
 }
 
 impl SnapshotData {

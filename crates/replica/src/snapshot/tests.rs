@@ -30,7 +30,7 @@ fn only_the_received_file_is_installed() {
     let received = store.finish_receive(incoming).unwrap();
     let end = &received.chain_end;
     let entries = store.stage_entries(end.clone(), end.clone()).unwrap();
-    let received = received.with_entries(entries.finish().unwrap()).unwrap();
+    let received = received.with_entries(vec![entries.finish().unwrap()]).unwrap();
     fs::write(store.dir.join(RECEIVING), forged).unwrap();
     let installed = store.install(&fixture.applied, received.snapshot);
     assert!(matches!(installed, Err(SnapshotError::Changed { .. })), "{installed:?}");

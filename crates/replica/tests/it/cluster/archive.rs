@@ -61,6 +61,10 @@ async fn a_node_that_missed_an_archiving_catches_up_by_snapshot() {
             cluster.start(3).await;
             cluster.commit(3, 99).await;
             let (size, _) = cluster.converge().await;
+            eventually("the history is complete", async || {
+                cluster.node(3).history().missing.is_empty().then_some(())
+            })
+            .await;
             wait_until_removed(&cluster, 3, segment).await;
             assert!(segment_files(&cluster.data_dir(3)) == segment_files(&cluster.data_dir(1)));
             let node = cluster.node(3);

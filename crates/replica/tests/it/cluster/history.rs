@@ -255,3 +255,27 @@ async fn after_a_start_only_a_survey_reads_the_whole_history() {
     );
     assert!(!survey.has_majority() && reason.contains("02.seg was removed"), "{reason}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_returning_node_installs_with_a_gap_and_keeps_what_it_has_acknowledged() {
+    let mut cluster = Cluster::initialized(3, STALLED).await;
+    cluster.converge().await;
+    let leader = cluster.node(1).status().leader.unwrap();
+    let away = leader % 3 + 1;
+    for number in 0..8 {
+        cluster.commit(leader, number).await;
+    }
+    let (size, _) = cluster.converge().await;
+    cluster.stop(away).await;
+    age(&cluster, leader).await;
+    age(&cluster, leader).await;
+
+    cluster.start(away).await;
+    cluster.commit(away, 100).await;
+    let gaps = cluster.node(away).history().missing;
+    assert!(gaps.len() == 1 && gaps[0].start >= size && gaps[0].end > size + 50, "{gaps:?}");
+    restart(&mut cluster, away, FAST).await;
+    wait_until_complete(&cluster, away).await;
+    cluster.converge().await;
+    assert_eq!(all_chain_entries(cluster.node(away)), all_chain_entries(cluster.node(leader)));
+}

@@ -75,6 +75,10 @@ async fn a_laggard_catches_up_by_snapshot_and_chain_entries() {
         cluster.node(laggard).counters().snapshots_installed.get().checked_sub(1)
     })
     .await;
+    eventually("the history is complete", async || {
+        cluster.node(laggard).history().missing.is_empty().then_some(())
+    })
+    .await;
     let entries = all_chain_entries(cluster.node(laggard));
     assert_eq!(entries, all_chain_entries(cluster.node(leader)));
     // The segment files are identical.
