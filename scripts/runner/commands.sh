@@ -140,7 +140,7 @@ fault_runs() {
 
 # optimized_nextest ARGUMENT...: runs tests of the crates with searches. All searches share this one build.
 optimized_nextest() {
-  cargo nextest run --release --locked --tests --package=conclave-{replica,kms,history,analysis} "$@"
+  cargo nextest run --release --locked --tests --package=conclave-{replica,kms,history,archive,analysis} "$@"
 }
 
 # search SEED SECONDS FILTERSET: runs the searches of the filter side by side, from this seed on.

@@ -1,17 +1,21 @@
-//! The location of the audit archive. `conclave_audit::archive` has the formats.
+//! The location of the audit archive. `conclave_archive` decides what to do with it.
 
-use std::io::{Cursor, ErrorKind};
+use std::fmt;
+use std::io::{self, Cursor};
 
+use conclave_archive::listing::Listing;
+use conclave_archive::{Absence, ArchiveFiles, Computation, Outage, Stored};
 use conclave_audit::archive::FILE_BYTES_MAX;
+use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use tokio::io::AsyncReadExt;
 
 use crate::error::BackupError;
 use crate::location::Location;
 use crate::neighbours::{NODE_WAIT_MAX, archive_neighbour};
-use crate::storage::{ObjectReader, Storage};
+use crate::storage::{ObjectReader, Storage, blocking, find_absence};
 
 /// An open archive. It has no way to delete a file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ArchiveStore {
     location: Location,
     storage: Storage,
@@ -29,56 +33,73 @@ impl ArchiveStore {
         Ok(Self { location: location.clone(), storage: opened.await? })
     }
 
-    /// The address under which the archive was opened.
-    pub fn location(&self) -> &Location {
-        &self.location
-    }
-
-    /// Whether the file exists.
-    pub async fn has(&self, path: &str) -> Result<bool, BackupError> {
-        Ok(self.open(path).await?.is_some())
-    }
-
-    /// `None` for a missing file. An oversized file is cut off, and so fails its verification.
-    pub async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BackupError> {
-        let Some((reader, bytes)) = self.open(path).await? else { return Ok(None) };
-        let bytes = bytes.min(FILE_BYTES_MAX);
-        let mut content = Vec::with_capacity(bytes as usize);
-        let read = reader.take(bytes).read_to_end(&mut content).await;
-        read.map_err(|error| self.location.failed("read", error))?;
-        Ok(Some(content))
-    }
-
-    /// Writes a file atomically and durably.
-    pub async fn write(&self, path: &str, content: &[u8]) -> Result<(), BackupError> {
-        let written = self.storage.write(path, Cursor::new(content)).await;
-        written.map_err(|error| self.location.failed("write to", error))
-    }
-
-    /// The sorted paths of the days in `folder`.
-    pub async fn list_days(&self, folder: &str) -> Result<Vec<String>, BackupError> {
-        let listed = self.storage.list_folders(folder).await;
-        let mut days = listed.map_err(|error| self.location.failed("list", error))?;
-        days.retain(|path| path.contains("/date="));
-        days.sort_unstable();
-        Ok(days)
-    }
-
-    /// The sorted paths of the complete files of a day.
-    pub async fn list_files(&self, day: &str) -> Result<Vec<String>, BackupError> {
-        let listed = self.storage.list(day).await;
-        let listed = listed.map_err(|error| self.location.failed("list", error))?;
-        let mut paths: Vec<_> = listed.into_iter().map(|(path, _)| path).collect();
-        paths.retain(|path| path.rsplit('.').next() == Some("gz"));
-        paths.sort_unstable();
-        Ok(paths)
-    }
-
-    async fn open(&self, path: &str) -> Result<Option<(ObjectReader, u64)>, BackupError> {
-        match self.storage.read(path).await {
-            Ok(opened) => Ok(Some(opened)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(self.location.failed("read", error)),
+    async fn read_opened(&self, opened: io::Result<(ObjectReader, u64)>) -> Result<Stored, Outage> {
+        let read = async {
+            let (reader, bytes) = opened?;
+            // An oversized file is cut off, and so fails its verification.
+            let bytes = bytes.min(FILE_BYTES_MAX);
+            let mut content = Vec::with_capacity(bytes as usize);
+            reader.take(bytes).read_to_end(&mut content).await?;
+            Ok(content)
+        };
+        match read.await {
+            Ok(content) => Ok(Ok(content)),
+            Err(error) => find_absence(&error).map(Err).ok_or_else(|| self.failed("read", &error)),
         }
+    }
+
+    fn failed(&self, verb: &'static str, error: &io::Error) -> Outage {
+        Outage(self.location.failed(verb, error).to_string().replace(char::is_control, " "))
+    }
+}
+
+impl ArchiveFiles for ArchiveStore {
+    fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Stored, Outage>> {
+        Box::pin(async { self.read_opened(self.storage.read(path).await).await })
+    }
+
+    fn read_hidden<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Stored>, Outage>> {
+        Box::pin(async {
+            match self.storage.read_hidden(path, None).await {
+                None => Ok(None),
+                // The credentials may list versions, but not read them.
+                Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    Ok(Some(Err(Absence::Hidden)))
+                }
+                Some(opened) => self.read_opened(opened).await.map(Some),
+            }
+        })
+    }
+
+    fn has<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, Outage>> {
+        Box::pin(async {
+            let Err(error) = self.storage.read(path).await else { return Ok(true) };
+            find_absence(&error)
+                .map(|it| !it.is_removed())
+                .ok_or_else(|| self.failed("read", &error))
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Listing, Outage>> {
+        Box::pin(self.storage.list_all(folder).map_err(|error| self.failed("list", &error)))
+    }
+
+    fn describe_unseen(&self) -> Option<String> {
+        self.storage.describe_unseen(self)
+    }
+
+    fn write<'a>(&'a self, path: &'a str, content: &'a [u8]) -> BoxFuture<'a, Result<(), Outage>> {
+        let written = self.storage.write(path, Cursor::new(content));
+        Box::pin(written.map_err(|error| self.failed("write to", &error)))
+    }
+
+    fn run(&self, work: Computation) -> BoxFuture<'_, Result<(), Outage>> {
+        Box::pin(blocking(work).map(Ok))
+    }
+}
+
+impl fmt::Display for ArchiveStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.location.to_string().trim_end_matches('/'))
     }
 }

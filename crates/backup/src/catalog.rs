@@ -101,7 +101,7 @@ impl Repository {
                 continue;
             }
             let listed = self.read_listed(&id).await;
-            if !matches!(listed.manifest, Err(Defect::Unreadable { .. })) {
+            if !listed.manifest.as_ref().is_err_and(Defect::is_unread) {
                 let own = listed.authentic().filter(|manifest| manifest.domain == domain);
                 known.insert(id, own.and_then(|manifest| manifest.recovery_ms).unwrap_or(0));
             }
@@ -109,7 +109,7 @@ impl Repository {
         Ok(known.iter().rfind(|(_, found_ms)| **found_ms > recovery_ms).map(|(id, _)| id.clone()))
     }
 
-    async fn read_listed(&self, id: &str) -> ListedBackup {
+    pub(crate) async fn read_listed(&self, id: &str) -> ListedBackup {
         let manifest = self.manifest(id).await;
         ListedBackup { id: id.to_owned(), manifest, recovery_ms: None, superseded_by: None }
     }
@@ -197,7 +197,7 @@ impl Catalog {
 impl ListedBackup {
     /// The manifest, if the domain that it names has signed it. So a planted file can supersede
     /// no backup of another domain.
-    fn authentic(&self) -> Option<&Manifest> {
+    pub(crate) fn authentic(&self) -> Option<&Manifest> {
         let signed = self.manifest.as_ref().ok()?;
         signed.authenticate(signed.unauthenticated().domain).ok()
     }

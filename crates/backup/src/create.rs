@@ -141,7 +141,11 @@ impl Repository {
             }
             match self.segment_file(manifest, segment).await {
                 Ok(_) => continue,
-                Err(BackupError::Invalid { defect: Defect::Missing { .. }, .. }) => {}
+                // A store may fail on one spoilt file for ever, and a further write does no harm.
+                Err(
+                    BackupError::Invalid { defect: Defect::Missing { .. }, .. }
+                    | BackupError::Unread { .. },
+                ) => {}
                 Err(BackupError::Invalid { defect, .. }) => stored.repaired.push(defect),
                 Err(error) => return Err(error.into()),
             }

@@ -46,7 +46,7 @@ impl Repository {
             match self.segment_file(manifest, segment).await {
                 // Blocking: only commands download a whole backup.
                 Ok(file) => tokio::fs::write(path, file).await?,
-                Err(BackupError::Invalid { defect, .. }) => {
+                Err(BackupError::Invalid { defect, .. } | BackupError::Unread { defect, .. }) => {
                     let entries = backup.begin_log_after(manifest, segment)?;
                     return Ok((backup, Some(AuditLoss { entries, defect })));
                 }

@@ -21,6 +21,8 @@ pub enum BackupError {
     /// The repository cannot be opened, listed or changed. `reason` ends with the next step.
     #[error("cannot {verb} {location}: {reason}")]
     Storage { verb: &'static str, location: String, reason: String },
+    #[error("cannot list {location}: {reason}")]
+    Linked { location: String, reason: String },
     #[error(transparent)]
     Record(#[from] conclave_store::ReadError),
     #[error("cannot use a temporary file: {0}; check the free space, or set TMPDIR")]
@@ -41,6 +43,9 @@ pub enum BackupError {
     Superseded { location: String, later: String },
     #[error("backup {id} cannot be restored: {defect}")]
     Invalid { id: String, defect: Defect },
+    /// The store has failed, which says nothing about the backup.
+    #[error("backup {id} was not read: {defect}")]
+    Unread { id: String, defect: Defect },
 }
 
 /// The reason why a backup fails verification. `object` is a path in the repository.
@@ -51,6 +56,8 @@ pub enum Defect {
     Missing { object: String },
     #[error("{object} is unreadable: {reason}")]
     Unreadable { object: String, reason: String },
+    #[error("{object} is unreachable: {reason}")]
+    Unreachable { object: String, reason: String },
     #[error("{object} is empty")]
     Empty { object: String },
     #[error("{object} is truncated after {bytes} bytes")]
@@ -82,6 +89,25 @@ impl Defect {
 
     /// The error for the backup `id`.
     pub fn of(self, id: &str) -> BackupError {
-        BackupError::Invalid { id: id.to_owned(), defect: self }
+        match self {
+            Self::Unreachable { .. } => BackupError::Unread { id: id.to_owned(), defect: self },
+            _ => BackupError::Invalid { id: id.to_owned(), defect: self },
+        }
+    }
+
+    /// Whether the object may be intact, although it was not read.
+    pub(crate) fn is_unread(&self) -> bool {
+        matches!(self, Self::Unreadable { .. } | Self::Unreachable { .. })
+    }
+}
+
+/// Something else is in the place of the file or the folder with this name.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is a link or a special file, which Conclave never opens; copy with `cp -L`")]
+pub(crate) struct NotAFile(pub(crate) String);
+
+impl From<NotAFile> for std::io::Error {
+    fn from(error: NotAFile) -> Self {
+        Self::other(error)
     }
 }

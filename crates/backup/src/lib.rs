@@ -19,6 +19,7 @@
 //! - `repository`: opens a location, and finds manifests. `storage`, `local` and `s3` do the I/O.
 //! - `neighbours`: keeps a hanging directory or file away from the threads that serve requests.
 //! - `identity`: tells the repository from an empty mount point.
+//! - `reveal`: lets a restore or a verification see what a node never counts, such as hidden objects.
 //! - `root`: the second prefix under which a bucket can have older backups.
 //! - `verify`: checks a backup against its manifest. `download` copies it for a restore.
 //! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
@@ -58,6 +59,8 @@ mod read_only;
 mod repository;
 #[cfg(target_os = "linux")]
 mod retention;
+#[cfg(target_os = "linux")]
+mod reveal;
 mod root;
 #[cfg(feature = "s3")]
 mod s3;
@@ -81,9 +84,9 @@ pub use error::{BackupError, Defect};
 pub use identity::identity_object;
 #[cfg(target_os = "linux")]
 pub use journal::{
-    CHANGES_FORMAT, Chain, ChangeSpan, Damage, EncodedObject, JOURNAL_FORMAT, Journal,
-    JournalCoverage, JournalFault, JournalObject, JournalProblem, OBJECT_BYTES_MAX, ObjectName,
-    Scrubbed, read_restores, write_restores,
+    CHANGES_FORMAT, Chain, ChangeSpan, Damage, EncodedObject, HiddenUse, JOURNAL_FORMAT, Journal,
+    JournalCoverage, JournalFault, JournalObject, JournalProblem, JournalStart, OBJECT_BYTES_MAX,
+    ObjectName, Scrubbed, read_restores, write_restores,
 };
 pub use location::Location;
 #[cfg(target_os = "linux")]

@@ -97,7 +97,7 @@ impl Location {
             Self::S3 { .. } => return Err(BackupError::BuiltWithoutS3(self.to_string())),
             #[cfg(feature = "s3")]
             Self::S3 { bucket, prefix } if has_credentials() => {
-                S3Storage::open(bucket, prefix).map(Box::new).map(Storage::S3)
+                S3Storage::open(bucket, prefix).map(Into::into).map(Storage::S3)
             }
             #[cfg(feature = "s3")]
             Self::S3 { .. } => return Err(BackupError::NoCredentials(self.to_string())),

@@ -1,17 +1,19 @@
 //! A directory as the client for macOS and Windows uses it: only to read an audit archive.
 
-use std::fs::FileType;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use conclave_archive::listing::{Form, Listing, StoredObject};
 use conclave_neighbour::Neighbour;
 use tokio::fs::{self, File};
 use tokio::io::{AsyncRead, BufReader};
 
+use crate::error::NotAFile;
+
 /// Has the methods of the type in `local`. It serves only commands, which a person can interrupt,
 /// so it waits for a hanging directory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LocalStorage(PathBuf);
 
 impl LocalStorage {
@@ -19,21 +21,9 @@ impl LocalStorage {
         path.read_dir().map(|_| Self(path.to_owned()))
     }
 
-    pub(crate) async fn list(&self, dir: &str) -> io::Result<Vec<(String, SystemTime)>> {
-        self.list_type(dir, FileType::is_file).await
-    }
-
-    pub(crate) async fn list_folders(&self, dir: &str) -> io::Result<Vec<String>> {
-        Ok(self.list_type(dir, FileType::is_dir).await?.into_iter().map(|(path, _)| path).collect())
-    }
-
     // Blocking: no node or agent runs this code.
-    async fn list_type(
-        &self,
-        dir: &str,
-        is_wanted: fn(&FileType) -> bool,
-    ) -> io::Result<Vec<(String, SystemTime)>> {
-        let mut listed = Vec::new();
+    pub(crate) async fn list(&self, dir: &str) -> io::Result<Listing> {
+        let mut listed = Listing::default();
         let mut entries = match fs::read_dir(self.0.join(dir)).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(listed),
             entries => entries?,
@@ -43,10 +33,12 @@ impl LocalStorage {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 found => found?,
             };
-            if is_wanted(&found.file_type())
-                && let Some(name) = entry.file_name().to_str()
-            {
-                listed.push((format!("{dir}/{name}"), found.modified()?));
+            let path = format!("{dir}/{}", entry.file_name().to_string_lossy());
+            if found.is_dir() {
+                listed.folders.push(path);
+            } else {
+                let form = if found.is_file() { Form::File } else { Form::Link };
+                listed.objects.push(StoredObject { path, changed: found.modified()?, form });
             }
         }
         Ok(listed)
@@ -57,7 +49,7 @@ impl LocalStorage {
         let path = self.0.join(object);
         match fs::symlink_metadata(&path).await? {
             found if found.is_file() => Ok((BufReader::new(File::open(path).await?), found.len())),
-            _ => Err(io::Error::other("not a regular file")),
+            _ => Err(NotAFile(object.to_owned()).into()),
         }
     }
 

@@ -6,11 +6,12 @@
 
 use std::collections::HashSet;
 
+use conclave_archive::listing::Class;
 use conclave_pki::domain::DomainId;
 
 use crate::error::BackupError;
 use crate::manifest::{Manifest, Segment};
-use crate::repository::Repository;
+use crate::repository::{Repository, class_of};
 use crate::root::Root;
 
 const SCRUB_CYCLE_MS: u64 = 30 * 24 * 3_600 * 1_000;
@@ -70,11 +71,11 @@ impl Repository {
         self.require_objects(manifest, listed).await
     }
 
-    /// The paths of the stored segments. Empty if the listing fails, because credentials without
+    /// The paths of the readable segments. Empty if the listing fails, because credentials without
     /// the right to list must still work; callers then ask for each file.
     pub async fn list_segments(&self) -> HashSet<String> {
         let listed = self.list(Root::Given, "audit").await.unwrap_or_default();
-        listed.into_iter().map(|(object, _)| object).collect()
+        listed.into_iter().filter(|it| class_of(it) == Class::Ours).map(|it| it.path).collect()
     }
 
     pub(crate) async fn require_objects(

@@ -20,7 +20,7 @@ use crate::error::{BackupError, Defect};
 use crate::journal::JournalCoverage;
 use crate::manifest::{Manifest, Segment};
 use crate::neighbours::NODE_WAIT_MAX;
-use crate::repository::Repository;
+use crate::repository::{Repository, describe_failure};
 use crate::scratch::{ScratchDir, ScratchFile, scratch_neighbour};
 use crate::storage::blocking;
 
@@ -203,7 +203,7 @@ impl Repository {
         let mut sha256 = Context::new(&SHA256);
         loop {
             let chunk = reader.fill_buf().await;
-            let chunk = chunk.map_err(|error| invalid(Defect::unreadable(&object, error)))?;
+            let chunk = chunk.map_err(|error| invalid(describe_failure(&object, &error)))?;
             let len = chunk.len();
             if len == 0 {
                 break;

@@ -102,8 +102,10 @@ impl From<BackupError> for CliError {
     fn from(error: BackupError) -> Self {
         let message = printable(&error.to_string());
         match error {
-            BackupError::Invalid { .. } | BackupError::NoBackup(_) => Self::Unproven(message),
-            BackupError::InvalidSource(_) => Self::NotDone(message),
+            BackupError::Invalid { .. } | BackupError::Linked { .. } | BackupError::NoBackup(_) => {
+                Self::Unproven(message)
+            }
+            BackupError::InvalidSource(_) | BackupError::Unread { .. } => Self::NotDone(message),
             _ => Self::Usage(message),
         }
     }
@@ -263,6 +265,17 @@ impl CliError {
 impl conclave_inspect::NamedError for CliError {
     fn name(&self) -> &str {
         self.name()
+    }
+}
+
+/// The message may have the name of any object in the archive.
+impl From<conclave_archive::read::ReadError> for CliError {
+    fn from(error: conclave_archive::read::ReadError) -> Self {
+        match Self::from(conclave_inspect::InspectError::from(error)) {
+            Self::Unproven(message) => Self::Unproven(printable(&message)),
+            Self::NotDone(message) => Self::NotDone(printable(&message)),
+            other => other,
+        }
     }
 }
 

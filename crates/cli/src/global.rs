@@ -53,6 +53,7 @@ pub(crate) struct GlobalOptions {
     #[arg(long, env = "CONCLAVE_AUDIT_KEY", global = true, value_name = "KEY")]
     pub(crate) audit_key: Option<String>,
     /// The nodes' audit.archive_to, so that searches, reports and verifications cover the archive.
+    /// A further account gives `nodes`, and the nodes read the archive for it.
     #[arg(long, env = "CONCLAVE_AUDIT_ARCHIVE", global = true, value_name = "LOCATION")]
     pub(crate) audit_archive: Option<String>,
     /// The format of results and errors.

@@ -1,5 +1,6 @@
 //! The errors of this crate.
 
+use conclave_archive::read::ReadError;
 use conclave_client::ClientError;
 
 /// Why a question has no answer.
@@ -22,6 +23,18 @@ pub enum InspectError {
     /// The domain cannot answer in its present state.
     #[error("{0}")]
     NotDone(String),
+}
+
+impl From<ReadError> for InspectError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Unproven(message) => Self::Unproven(message),
+            ReadError::Cluster(error) => {
+                error.downcast().map_or_else(|other| Self::NotDone(other.to_string()), |own| *own)
+            }
+            ReadError::Outage(_) | ReadError::Incomplete(_) => Self::NotDone(error.to_string()),
+        }
+    }
 }
 
 /// An error with a stable name. A service error keeps the name from the service.

@@ -28,6 +28,8 @@ pub struct Filter {
     pub newest_first: bool,
     /// Whether the caller understands progress reports.
     pub wants_progress: bool,
+    /// Whether the node searches its archive too, for a further account.
+    pub wants_archive: bool,
     /// The conditions.
     pub query: Arc<Query>,
     /// The texts are as the caller wrote them.
@@ -49,6 +51,9 @@ impl Filter {
         }
         if more.len() > MORE_RESOURCES_MAX || more.concat().len() > MORE_RESOURCES_LEN_MAX {
             return Err(invalid("more_resources has at most 64 names, with 32 KiB in all"));
+        }
+        if request.archived && !request.progress {
+            return Err(invalid("archived needs progress, whose reports name the unread entries"));
         }
         let outcome = match request.outcome.to_ascii_lowercase().as_str() {
             "" => None,
@@ -76,6 +81,7 @@ impl Filter {
             limit: if request.limit == 0 { u64::MAX } else { request.limit },
             newest_first: request.newest_first,
             wants_progress: request.progress,
+            wants_archive: request.archived,
             query: Arc::new(query),
             request: request.clone(),
         })

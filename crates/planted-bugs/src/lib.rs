@@ -99,6 +99,18 @@ pub enum Bug {
     TrimmedLogKeepsBackups,
     /// A salvage of objects also covers the backups between them, which it has not read.
     ObjectsCoverBackups,
+    /// A restore salvages keys from an object that the retention has deleted.
+    HiddenObjectSalvaged,
+    /// The trim takes a file in a cold storage class for verified.
+    UnreadFileTrimmed,
+    /// The leader takes a read of the archive that has failed for a missing file.
+    OutageTakenForLoss,
+    /// The leader takes an empty mount point for an emptied archive.
+    EmptyLocationFilled,
+    /// The trim takes any missing file for expired, once an expiry is stated.
+    YoungFileExpires,
+    /// The trim writes an expired file again.
+    ExpiredFileRenewed,
 }
 
 thread_local! {

@@ -115,6 +115,8 @@ define_features! {
     RootKeyWraps: 26, "the wraps of a pending root key";
     /// An import revives destroyed keys. An older node would leave them destroyed, and report a success.
     RevivedKeys: 26, "the revival of a key";
+    /// A forgotten archive keeps its cursor. An older leader would wait for that target, and remove no entry.
+    ForgottenArchive: 26, "the links of a forgotten archive";
 }
 
 impl Feature {

@@ -31,11 +31,12 @@
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
 //! | `logging`, `process_limits` | the log; the limits and signals of the process |
-//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table`, `account_table` | the foundations |
+//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table`, `account_table`, `archive_location`, `mount_guard` | the foundations |
 //! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
 mod account_table;
 mod admin;
+mod archive_location;
 mod audit;
 mod audit_history;
 mod backup;
@@ -58,6 +59,7 @@ mod logging;
 mod membership;
 mod memory;
 mod monitoring;
+mod mount_guard;
 mod name_watch;
 mod neighbour_watch;
 mod next_start;

@@ -174,6 +174,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "knows of damage in the audit archive",
             "check the storage, and run `conclave audit verify --audit-archive LOCATION`. This warning ends after a day",
         ),
+        FindingKind::ArchiveExpiryUnknown => warning(
+            "audit shipping",
+            "knows that the leader has written old files of the audit archive again, because they were gone",
+            "if a lifecycle rule expires them, state its age in audit.archive_expires_days on all nodes. Otherwise check the storage, and run `conclave audit verify --audit-archive LOCATION`. This warning ends after a week",
+        ),
         FindingKind::ArchiveWindowTooLarge => warning(
             "disks",
             "has too small a disk for audit.local_gib",

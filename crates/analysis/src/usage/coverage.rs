@@ -23,7 +23,9 @@ impl Coverage {
     pub fn of_account(first_kept: u64, oldest: &Entry) -> Self {
         let mut coverage = Self { start_ms: Some(oldest.time_ms), ..Self::default() };
         if AuditAction::of(oldest) != Some(AuditAction::CreateAccount) {
-            coverage.add(first_kept, oldest);
+            coverage.add_gap(first_kept, oldest.time_ms, "--audit-archive nodes");
+            coverage.next_index = first_kept + 1;
+            coverage.add_event(oldest);
         }
         coverage
     }
@@ -41,15 +43,20 @@ impl Coverage {
 
     /// Takes the next entries at once. The first of them has the time `first_ms`.
     pub fn add_range(&mut self, entries: Range<u64>, first_ms: u64) {
-        if entries.start > self.next_index {
-            let (first, last, time) = (self.next_index, entries.start - 1, utc(first_ms));
-            let gap = format!(
-                "the entries {first} to {last}, before {time}, are archived or missing, and were not read; --audit-archive adds an archive"
-            );
-            self.gaps.push((first_ms, gap));
-        }
+        self.add_gap(entries.start, first_ms, "--audit-archive");
         self.next_index = entries.end;
         self.start_ms.get_or_insert(first_ms);
+    }
+
+    /// Notes the unread entries before `end`, if any. `option` would let a command read them.
+    fn add_gap(&mut self, end: u64, end_ms: u64, option: &str) {
+        if end > self.next_index {
+            let (first, last, time) = (self.next_index, end - 1, utc(end_ms));
+            let gap = format!(
+                "the entries {first} to {last}, before {time}, are archived or missing, and were not read; {option} adds an archive"
+            );
+            self.gaps.push((end_ms, gap));
+        }
     }
 
     /// A log from `start_ms` on. Each of its `gaps` has the time of its end, and a description.

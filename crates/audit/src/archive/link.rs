@@ -86,6 +86,18 @@ impl Link {
         format!("{folder}/{start:016}-{end:016}-{}.pb.gz", hex::encode(self.sha256))
     }
 
+    /// Whether `path` has the form of [`Self::path`].
+    pub fn is_path(path: &str) -> bool {
+        let name = path.rsplit('/').next().and_then(|name| name.strip_suffix(".pb.gz"));
+        match Vec::from_iter(name.unwrap_or_default().split('-')).as_slice() {
+            [first, end, digest] => {
+                [first, end].iter().all(|number| number.parse::<u64>().is_ok())
+                    && hex::decode(digest).is_ok_and(|digest| digest.len() == 32)
+            }
+            _ => false,
+        }
+    }
+
     /// False if no entry of the file has `action`, in any case.
     pub fn may_have(&self, action: &str) -> bool {
         self.actions.with(action) == self.actions
@@ -137,14 +149,15 @@ impl LinkWalk {
         self.links.get(self.exhausted).filter(|_| goes_on).cloned()
     }
 
-    /// Takes the links in that summary, which are none if it is unusable.
-    pub fn take(&mut self, earlier: &[Link]) {
+    /// Takes the links in that summary, which are none if it is unusable. Returns whether any is new.
+    pub fn take(&mut self, earlier: &[Link]) -> bool {
         let first = self.links.front().map_or(0, |oldest| oldest.entries.start);
         self.exhausted += 1;
         for link in earlier.iter().rev().filter(|link| link.entries.end <= first) {
             self.links.push_front(link.clone());
             self.exhausted = 0;
         }
+        self.exhausted == 0
     }
 
     /// All links, oldest first.

@@ -20,6 +20,8 @@ pub struct MemoryArchive {
     pub header: Header,
     /// The links for the next summary.
     pub links: Vec<Link>,
+    /// What the next summary states.
+    pub expires_days: Option<u32>,
     extractor: Extractor,
 }
 
@@ -31,6 +33,7 @@ impl Default for MemoryArchive {
             files: BTreeMap::new(),
             header: Header::whole(key, [1; 16]),
             links: Vec::new(),
+            expires_days: None,
             extractor: Extractor::default(),
         }
     }
@@ -67,7 +70,8 @@ impl MemoryArchive {
         edit(&mut extract);
         let note = Checkpoint::of(origin(), writer.head(), extract.last_ms).sign(&signing_key());
         let (facts, file) = writer.finish(note);
-        let (link, stored) = Summary::encode("n1", &self.links, &facts, extract, &signing_key());
+        let (link, stored) =
+            Summary::encode("n1", &self.links, &facts, extract, self.expires_days, &signing_key());
         let summary = Summary::open(&stored, &link).expect("the summary is consistent");
         self.files.extend([(link.path(), stored), (summary.file_path(), file)]);
         append_link(&mut self.links, link);

@@ -3,6 +3,7 @@
 //! ```text
 //! entries/date=YYYY-MM-DD/FIRST-END-HASHBEFORE-HASHAFTER.jsonl.gz   an ordinary export
 //! summaries/date=YYYY-MM-DD/FIRST-END-SHA256.pb.gz                  its signed summary
+//! identity/ID                                                       tells the archive from an empty directory
 //! ```
 //!
 //! A *summary* has the digest of its file, an *extract* of the entries, and *links* to the summaries
@@ -31,6 +32,8 @@ pub const ARCHIVE_TARGET: &str = "archive_to";
 pub const ENTRIES_FOLDER: &str = "entries";
 /// The folder with a subfolder of summaries for each day.
 pub const SUMMARIES_FOLDER: &str = "summaries";
+/// The folder with the ids of the archive.
+pub const IDENTITY_FOLDER: &str = "identity";
 /// The limit for a file of either kind, before and after decompression.
 pub const FILE_BYTES_MAX: u64 = 320 << 20;
 /// The entries of a file are all from one hour.

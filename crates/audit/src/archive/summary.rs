@@ -32,6 +32,8 @@ pub struct Summary {
     pub file: FileFacts,
     /// What the writer claims about the entries.
     pub extract: ArchiveExtract,
+    /// The days after which files of entries expire, if the writer's configuration has stated that.
+    pub expires_days: Option<u32>,
 }
 
 impl Summary {
@@ -41,6 +43,7 @@ impl Summary {
         earlier: &[Link],
         file: &FileFacts,
         extract: ArchiveExtract,
+        expires_days: Option<u32>,
         key: &SigningKey,
     ) -> (Link, Vec<u8>) {
         let mut link = describe(file, &extract);
@@ -53,6 +56,7 @@ impl Summary {
             file_sha256: file.sha256.to_vec(),
             earlier: Link::encode_all(earlier),
             extract: Some(extract),
+            expires_days: expires_days.unwrap_or(0),
         };
         let summary = summary.encode_to_vec();
         let signature = key.sign(&signed_message(&summary)).to_vec();
@@ -100,6 +104,7 @@ impl Summary {
         }
         let file = parse_facts(&summary).ok_or(ArchiveDefect::Malformed)?;
         let earlier = Link::parse_all(&summary.earlier)?;
+        let expires_days = Some(summary.expires_days).filter(|days| *days > 0);
         let extract = summary.extract.unwrap_or_default();
         let link = Link { sha256: sha256(&[content]), ..describe(&file, &extract) };
         let counted: u128 = extract.tallies.iter().map(|tally| u128::from(tally.entries)).sum();
@@ -112,7 +117,7 @@ impl Summary {
             && extract.entries.is_sorted_by(|a, b| a.index < b.index)
             && earlier.last().is_none_or(|last| last.entries.end <= link.entries.start);
         is_consistent
-            .then_some(Self { link, earlier, file, extract })
+            .then_some(Self { link, earlier, file, extract, expires_days })
             .ok_or(ArchiveDefect::FalseSummary)
     }
 

@@ -66,7 +66,7 @@ impl Gap {
     pub(super) fn missing_export(domain: &str, id: Option<&str>) -> Self {
         let id = id.map(|id| format!(" with the domain id {id}")).unwrap_or_default();
         let message = format!(
-            "incomplete without the export of {domain}{id}; give it with --history, and its audit key with --linked-audit-key"
+            "incomplete without the export of {domain}{id}; give it with --history or --linked-audit-archive, and its audit key with --linked-audit-key"
         );
         Self { kind: GapKind::MissingExport, message }
     }

@@ -100,6 +100,13 @@ impl Verifier {
         Self { accepts_gaps: true, ..self.partial() }
     }
 
+    /// Forgets the exports so far, so that the history begins with the next one. The caller must have
+    /// authenticated them in another way.
+    pub fn begin_again(&mut self) {
+        self.report = None;
+        self.state = VerifierState::Header;
+    }
+
     /// The chain after the last entry so far, where the history continues. The auditor's key may not
     /// have confirmed it yet.
     pub fn end(&self) -> Option<&Head> {

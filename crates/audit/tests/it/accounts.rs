@@ -274,6 +274,7 @@ fn the_events_of_an_account_show_a_loss_but_not_the_entries_of_others() {
         let mut finder = GapFinder::default();
         for &(covers_from, index) in events {
             let listed = ListAuditResponse {
+                unread: Vec::new(),
                 index,
                 entry: show(OWNER, &shared_use()),
                 hash: vec![index as u8; 32],

@@ -20,6 +20,8 @@ pub enum JournalFault {
     Missing,
     #[error("is unreadable: {0}")]
     Unreadable(String),
+    #[error("is unreachable: {0}")]
+    Unreachable(String),
     #[error("was altered: {0}")]
     Altered(&'static str),
     #[error(
@@ -39,7 +41,7 @@ impl JournalFault {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Missing => "missing",
-            Self::Unreadable(_) => "unreadable",
+            Self::Unreadable(_) | Self::Unreachable(_) => "unreadable",
             Self::Altered(_) => "altered",
             Self::Foreign { .. } => "foreign",
             Self::Newer => "newer",

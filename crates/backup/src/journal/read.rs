@@ -1,8 +1,9 @@
 //! Reads the objects of the key journal that a backup or a disk lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use conclave_archive::listing::Class;
 use conclave_pki::domain::DomainId;
 use conclave_proto::record::LogRange;
 use futures::future::join_all;
@@ -12,7 +13,7 @@ use super::object::{ChangeSpan, EXTENSION, FOLDER, JournalObject, OBJECT_BYTES_M
 use super::problem::{JournalFault, JournalProblem};
 use crate::error::{BackupError, Defect};
 use crate::manifest::Manifest;
-use crate::repository::Repository;
+use crate::repository::{Repository, class_of};
 use crate::root::Root;
 
 /// How many objects are read at once. Most are small, so the round trips take the time.
@@ -27,6 +28,17 @@ pub struct Journal {
     pub objects: Vec<JournalObject>,
     /// The damaged, foreign and missing objects.
     pub problems: Vec<JournalProblem>,
+    /// The objects and the problems that are behind delete markers. See [`Journal::select_hidden`].
+    pub hidden: BTreeMap<ObjectName, HiddenUse>,
+}
+
+/// What a restore may do with a hidden object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HiddenUse {
+    /// No backup is later, so the object counts like a visible one.
+    Any,
+    /// A backup is later. The object continues the source, and serves only for the replay.
+    Replay,
 }
 
 impl Repository {
@@ -36,7 +48,8 @@ impl Repository {
     /// If the listing fails.
     pub async fn journal_names(&self) -> Result<Vec<ObjectName>, BackupError> {
         let listed = self.list(Root::Given, FOLDER).await?;
-        let names: BTreeSet<_> = listed.iter().filter_map(|it| ObjectName::parse(&it.0)).collect();
+        let listed = listed.iter().filter(|it| self.counts(class_of(it)));
+        let names: BTreeSet<_> = listed.filter_map(|it| parse_name(&it.path)).collect();
         Ok(names.into_iter().collect())
     }
 
@@ -87,14 +100,25 @@ impl Repository {
     ) -> Result<Journal, BackupError> {
         let mut journal = Journal::default();
         let mut seen = BTreeSet::new();
-        for (path, _) in self.list(Root::Given, FOLDER).await? {
-            match ObjectName::parse(&path) {
-                Some(name) if coverage.covers(name.log_index) => {}
-                Some(name) => _ = seen.insert(name),
-                None if path.ends_with(EXTENSION) => {
-                    journal.problems.push(JournalFault::Altered("the name is invalid").of(path));
+        let mut packed = BTreeMap::new();
+        for object in self.list(Root::Given, FOLDER).await? {
+            let class = class_of(&object);
+            let Some(name) = parse_name(&object.path).filter(|_| self.counts(class)) else {
+                if matches!(class, Class::Foreign | Class::Ours) && object.path.ends_with(EXTENSION)
+                {
+                    let fault = JournalFault::Altered("the name is invalid");
+                    journal.problems.push(fault.of(object.path));
                 }
-                None => {}
+                continue;
+            };
+            // An object sorts before its compressed copy.
+            if coverage.covers(name.log_index) || !seen.insert(name) {
+                continue;
+            }
+            match class {
+                Class::Hidden => _ = journal.hidden.insert(name, HiddenUse::Any),
+                Class::Unpacked => _ = packed.insert(name, object.path),
+                _ => {}
             }
         }
         let mut unread = Vec::from_iter(seen.iter().copied());
@@ -107,9 +131,9 @@ impl Repository {
             let began = Instant::now();
             let reads = join_all(reads).await;
             if began.elapsed() >= STALL
-                && reads.iter().all(|it| matches!(it, Err(JournalFault::Unreadable(_))))
+                && reads.iter().all(|it| matches!(it, Err(JournalFault::Unreachable(_))))
             {
-                let fault = JournalFault::Unreadable("the store has stopped answering".to_owned());
+                let fault = JournalFault::Unreachable("the store has stopped answering".to_owned());
                 journal.problems.extend(unread.drain(..).map(|name| fault.clone().of(name)));
             }
             for (name, read) in names.iter().zip(reads) {
@@ -117,9 +141,16 @@ impl Repository {
                     Ok(mut object) => {
                         trim(&mut object);
                         // A listing may be incomplete, so only a read shows that an object is gone.
-                        let previous = object.previous.filter(|it| !coverage.covers(it.log_index));
+                        let previous = object.previous.filter(|it| {
+                            !coverage.covers(it.log_index) && !journal.hidden.contains_key(name)
+                        });
                         unread.extend(previous.filter(|previous| seen.insert(*previous)));
                         journal.objects.push(object);
+                    }
+                    Err(JournalFault::Missing) if packed.contains_key(name) => {
+                        let reason =
+                            format!("a tool has compressed it to {}; unpack it", packed[name]);
+                        journal.problems.push(JournalFault::Unreadable(reason).of(name));
                     }
                     Err(fault) => journal.problems.push(fault.of(name)),
                 }
@@ -135,10 +166,12 @@ impl Repository {
         name: ObjectName,
         domain: DomainId,
     ) -> Result<JournalObject, JournalFault> {
-        match self.read(&name.to_string(), OBJECT_BYTES_MAX).await {
+        let has_digest = |file: &[u8]| ObjectName::of_file(name.log_index, file) == name;
+        match self.read_valid(&name.to_string(), OBJECT_BYTES_MAX, Some(&has_digest)).await {
             Ok(file) => JournalObject::parse(name, &file, domain),
             Err(Defect::Missing { .. }) => Err(JournalFault::Missing),
             Err(Defect::Unreadable { reason, .. }) => Err(JournalFault::Unreadable(reason)),
+            Err(Defect::Unreachable { reason, .. }) => Err(JournalFault::Unreachable(reason)),
             Err(_) => Err(JournalFault::Altered("the file is empty, or too long")),
         }
     }
@@ -147,12 +180,25 @@ impl Repository {
 impl Journal {
     /// Adds what another copy of the repository has. An intact object makes up for a faulty one.
     pub fn merge(&mut self, other: Self) {
+        let is_visible = |journal: &Self, name: &ObjectName| {
+            !journal.hidden.contains_key(name)
+                && journal.objects.binary_search_by_key(name, |it| it.name).is_ok()
+        };
+        let mut hidden = self.hidden.clone();
+        hidden.extend(&other.hidden);
+        hidden.retain(|name, _| !is_visible(self, name) && !is_visible(&other, name));
+        self.hidden = hidden;
         self.objects.extend(other.objects);
         self.objects.sort_by_key(|object| object.name);
         self.objects.dedup_by_key(|object| object.name);
         self.problems.extend(other.problems);
         let mut named: BTreeSet<_> = self.objects.iter().map(|it| it.name.to_string()).collect();
         self.problems.retain(|problem| named.insert(problem.object.clone()));
+    }
+
+    /// An object that the store has failed to deliver, and that may well be intact.
+    pub fn find_unreachable(&self) -> Option<&JournalProblem> {
+        self.problems.iter().find(|it| matches!(it.fault, JournalFault::Unreachable(_)))
     }
 
     /// The cluster time up to which the objects continue `backup` without a gap.
@@ -196,4 +242,9 @@ impl Journal {
         }
         ranges
     }
+}
+
+/// Also accepts the path of a compressed copy.
+fn parse_name(path: &str) -> Option<ObjectName> {
+    ObjectName::parse(path).or_else(|| ObjectName::parse(path.rsplit_once('.')?.0))
 }

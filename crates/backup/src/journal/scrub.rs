@@ -38,7 +38,7 @@ impl Repository {
     /// `confirmed` back to it. A file of a newer format ends the check.
     ///
     /// # Errors
-    /// If the listing fails.
+    /// If the store fails, which is no damage.
     pub async fn scrub(
         &self,
         domain: DomainId,
@@ -64,6 +64,9 @@ impl Repository {
             next = match self.read_journal_object(name, domain).await {
                 Ok(object) => object.previous,
                 Err(JournalFault::Newer) => None,
+                Err(fault @ JournalFault::Unreachable(_)) => {
+                    return Err(self.location.failed("read", fault.of(name)));
+                }
                 Err(fault) => return Ok(Err(Damage::Object(fault.of(name)))),
             };
             read.objects += 1;
@@ -93,7 +96,11 @@ impl Repository {
             };
             let covered =
                 JournalCoverage::outside(LogRange { first: backup.log_index + 1, ..history });
-            return Ok(Some(self.outline_journal(domain, &covered).await?.reach_ms(&backup)));
+            let journal = self.outline_journal(domain, &covered).await?;
+            return match journal.find_unreachable() {
+                Some(problem) => Err(self.location.failed("read", problem)),
+                None => Ok(Some(journal.reach_ms(&backup))),
+            };
         }
         Ok(None)
     }

@@ -28,7 +28,7 @@ impl Repository {
             }
             let signed = match self.manifest_under(root, &id).await {
                 Ok(signed) => signed,
-                Err(defect @ Defect::Unreadable { .. }) => {
+                Err(defect) if defect.is_unread() => {
                     return Err(self.location.failed("read", defect));
                 }
                 Err(_) => continue,

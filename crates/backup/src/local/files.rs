@@ -9,11 +9,11 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use conclave_archive::listing::{Form, Listing, PARTIAL, StoredObject};
 use rustix::fs::{self, AtFlags, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
-/// The extension of a file that is being written.
-pub(crate) const PARTIAL: &str = ".partial";
+use crate::error::NotAFile;
 
 /// The entries that one call lists. Each may take a round trip to a file server.
 const ENTRIES_PER_CALL: usize = 64;
@@ -25,7 +25,7 @@ const UNSYNCED_BYTES_MAX: usize = 8 << 20;
 pub(super) struct RootDir(OwnedFd);
 
 /// The unread entries of a subfolder.
-pub(super) struct Listing {
+pub(super) struct UnreadEntries {
     subfolder: String,
     entries: Dir,
 }
@@ -45,10 +45,13 @@ impl RootDir {
     }
 
     /// `None` if the subfolder does not exist.
-    pub(super) fn list(&self, subfolder: &str) -> io::Result<Option<Listing>> {
+    pub(super) fn list(&self, subfolder: &str) -> io::Result<Option<UnreadEntries>> {
         match self.subfolder(subfolder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            dir => Ok(Some(Listing { subfolder: subfolder.to_owned(), entries: Dir::new(dir?)? })),
+            dir => Ok(Some(UnreadEntries {
+                subfolder: subfolder.to_owned(),
+                entries: Dir::new(dir?)?,
+            })),
         }
     }
 
@@ -66,10 +69,13 @@ impl RootDir {
     fn open_file(&self, object: &str) -> io::Result<(File, u64)> {
         let (subfolder, name) = split(object);
         let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = File::from(fs::openat(self.subfolder(subfolder)?, name, flags, Mode::empty())?);
+        let file = match fs::openat(self.subfolder(subfolder)?, name, flags, Mode::empty()) {
+            Err(Errno::LOOP) => return Err(NotAFile(name.to_owned()).into()),
+            file => File::from(file?),
+        };
         match file.metadata()? {
             metadata if metadata.is_file() => Ok((file, metadata.len())),
-            _ => Err(io::Error::other("not a regular file")),
+            _ => Err(NotAFile(name.to_owned()).into()),
         }
     }
 
@@ -116,31 +122,43 @@ impl RootDir {
 fn open_subfolder(parent: &OwnedFd, name: &str) -> io::Result<OwnedFd> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     match fs::openat(parent, name, flags, Mode::empty()) {
-        Err(Errno::NOTDIR) => Err(io::Error::other(format!("{name} is a link or a file"))),
+        Err(Errno::NOTDIR) => match fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink => {
+                Err(NotAFile(name.to_owned()).into())
+            }
+            _ => Err(io::Error::other(format!("{name} is a file, not a folder"))),
+        },
         dir => Ok(dir?),
     }
 }
 
-impl Listing {
-    /// Adds the next entries of the type `wanted` to `files`. Returns `None` at the end.
-    pub(super) fn read_some(
-        mut self,
-        wanted: FileType,
-        files: &mut Vec<(String, SystemTime)>,
-    ) -> io::Result<Option<Self>> {
+impl UnreadEntries {
+    /// Adds the next entries to `listing`. Returns `None` at the end.
+    pub(super) fn read_some(mut self, listing: &mut Listing) -> io::Result<Option<Self>> {
         for _ in 0..ENTRIES_PER_CALL {
             let Some(entry) = self.entries.next().transpose()? else { return Ok(None) };
-            let Ok(name) = entry.file_name().to_str() else { continue };
+            let name = entry.file_name();
+            if [c".", c".."].contains(&name) {
+                continue;
+            }
             // Retention would delete the data of a manifest that an error has hidden.
             let stat = match fs::statat(self.entries.fd()?, name, AtFlags::SYMLINK_NOFOLLOW) {
                 Err(Errno::NOENT) => continue,
                 stat => stat?,
             };
-            if FileType::from_raw_mode(stat.st_mode) == wanted {
-                let seconds = u32::try_from(stat.st_mtime).unwrap_or(u32::MAX).into();
-                let changed = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-                files.push((format!("{}/{name}", self.subfolder), changed));
-            }
+            let path = format!("{}/{}", self.subfolder, name.to_string_lossy());
+            let form = match FileType::from_raw_mode(stat.st_mode) {
+                // Without its true name, nobody could look inside.
+                FileType::Directory if name.to_str().is_ok() => {
+                    listing.folders.push(path);
+                    continue;
+                }
+                FileType::RegularFile => Form::File,
+                _ => Form::Link,
+            };
+            let seconds = u32::try_from(stat.st_mtime).unwrap_or(u32::MAX).into();
+            let changed = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+            listing.objects.push(StoredObject { path, changed, form });
         }
         Ok(Some(self))
     }

@@ -11,15 +11,14 @@ mod files;
 use std::io::{self, Cursor};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use conclave_archive::listing::Listing;
 use conclave_neighbour::Neighbour;
 use futures::StreamExt;
-use rustix::fs::FileType;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
 
-pub(crate) use self::files::PARTIAL;
 use self::files::RootDir;
 use crate::neighbours::{Handle, call};
 
@@ -41,27 +40,13 @@ impl LocalStorage {
         Ok(Self { root, neighbour, wait_max })
     }
 
-    /// The regular files in a subfolder, with the time of their last change.
-    pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Vec<(String, SystemTime)>> {
-        self.list_type(subfolder, FileType::RegularFile).await
-    }
-
-    pub(crate) async fn list_folders(&self, subfolder: &str) -> io::Result<Vec<String>> {
-        let folders = self.list_type(subfolder, FileType::Directory).await?;
-        Ok(folders.into_iter().map(|(path, _)| path).collect())
-    }
-
-    async fn list_type(
-        &self,
-        subfolder: &str,
-        wanted: FileType,
-    ) -> io::Result<Vec<(String, SystemTime)>> {
+    pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Listing> {
         let subfolder = subfolder.to_owned();
         let mut rest = self.run(move |root| Ok(root.list(&subfolder)?.map(Handle::new))).await?;
-        let mut files = Vec::new();
+        let mut files = Listing::default();
         while let Some(listing) = rest {
             let step = self.run(move |_| {
-                let rest = listing.into_inner().read_some(wanted, &mut files)?;
+                let rest = listing.into_inner().read_some(&mut files)?;
                 Ok((rest.map(Handle::new), files))
             });
             (rest, files) = step.await?;
@@ -141,7 +126,7 @@ mod tests {
         for number in 0..200 {
             fs::write(dir.path().join(format!("a/{number}")), "").unwrap();
         }
-        assert_eq!(storage.list("a").await.unwrap().len(), 201);
+        assert_eq!(storage.list("a").await.unwrap().objects.len(), 201);
     }
 
     #[tokio::test]

@@ -7,13 +7,13 @@ use std::io::{self, ErrorKind};
 use std::num::NonZero;
 use std::time::{Duration, SystemTime};
 
+use conclave_archive::listing::{Form, PARTIAL, StoredObject};
 use futures::future::join_all;
 
 pub use self::rules::{BackupFacts, Fate, Question, Retention};
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
 use crate::journal::{JOURNAL_FOLDER, JournalCoverage};
-use crate::local::PARTIAL;
 use crate::manifest::{Manifest, SignedManifest};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
@@ -108,14 +108,14 @@ impl Repository {
         let covered = self.find_released(&new.manifest, &retention).await?;
         // The store has dated the objects, and its clock may be far behind this machine's.
         let snapshot = new.manifest.snapshot_object();
-        let stored_at = objects.iter().find(|(object, _)| *object == snapshot).map(|(_, at)| *at);
+        let stored_at = objects.iter().find(|it| it.path == snapshot).map(|it| it.changed);
         let orphans_end =
             stored_at.and_then(|at| at.min(SystemTime::now()).checked_sub(ORPHAN_AGE));
         let mut unneeded = Vec::new();
-        for (object, changed) in objects {
+        for StoredObject { path: object, changed, form } in objects {
             let is_orphan = orphans_end.is_some_and(|end| changed < end) && is_own_name(&object);
             let is_released = released.contains(&object) || covered.contains(&object);
-            if !needed.contains(&object) && (is_released || is_orphan) {
+            if form != Form::Link && !needed.contains(&object) && (is_released || is_orphan) {
                 unneeded.push(object);
             }
         }
@@ -162,7 +162,11 @@ impl Repository {
                         facts.is_log_continued = Some(self.extends(new, old).await?);
                     }
                     Err(Question::IsIntact) => {
-                        facts.is_intact = Some(self.verify_own_files(old, &listed).await.is_ok());
+                        facts.is_intact = Some(match self.verify_own_files(old, &listed).await {
+                            // A backup must not lose its place because the store was busy.
+                            Err(error @ BackupError::Unread { .. }) => return Err(error),
+                            verified => verified.is_ok(),
+                        });
                     }
                 }
             };
@@ -199,7 +203,7 @@ impl Repository {
     ) -> Result<Option<SignedManifest>, BackupError> {
         match self.manifest_under(root, id).await {
             // Such a manifest may be valid, and may need any object.
-            Err(defect @ (Defect::Unreadable { .. } | Defect::Format(_))) => {
+            Err(defect) if defect.is_unread() || matches!(defect, Defect::Format(_)) => {
                 Err(self.location.failed(VERB, defect.of(id)))
             }
             found => Ok(found.ok()),

@@ -97,7 +97,10 @@ impl<'a> Retention<'a> {
         others: Journal,
     ) -> Result<Self, JournalProblem> {
         let is_unread = |it: &JournalProblem| {
-            matches!(it.fault, JournalFault::Unreadable(_) | JournalFault::Newer)
+            matches!(
+                it.fault,
+                JournalFault::Unreadable(_) | JournalFault::Unreachable(_) | JournalFault::Newer
+            )
         };
         if let Some(problem) = others.problems.into_iter().find(is_unread) {
             return Err(problem);

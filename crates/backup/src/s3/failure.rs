@@ -23,6 +23,10 @@ pub(super) struct Failure {
 pub(super) enum FailureKind {
     /// The object does not exist.
     Missing,
+    /// Like `Missing`, and a delete marker is the current version.
+    Hidden,
+    /// The object needs a restore from its storage class.
+    Cold,
     /// A policy or a lock forbids this request. Requests for other objects may succeed.
     Denied,
     /// The store does not accept the form of the request, such as a header.
@@ -49,7 +53,7 @@ impl Failure {
         error: &StoreError,
         region: Option<&str>,
     ) -> Self {
-        use FailureKind::{Denied, Missing, Permanent, Transient, Unsupported};
+        use FailureKind::{Cold, Denied, Missing, Permanent, Transient, Unsupported};
         let set_region = format!("set AWS_REGION to {}", region.unwrap_or("the bucket's region"));
         let (kind, advice) = match (status.as_u16(), error.code.as_str()) {
             (_, "NoSuchBucket") => (Permanent, "create the bucket, or correct its name"),
@@ -70,7 +74,7 @@ impl Failure {
             (300..=399, _) if region.is_some() => (Permanent, set_region.as_str()),
             (300..=399, _) => (Permanent, CHECK_ENDPOINT),
             (_, "InvalidObjectState") => (
-                Permanent,
+                Cold,
                 "restore the object from its archive class, and keep lifecycle rules from \
                  archiving backups",
             ),
@@ -175,10 +179,17 @@ impl From<object_store::Error> for Failure {
     }
 }
 
+impl FailureKind {
+    /// `None` for an error that does not come from a request.
+    pub(super) fn of(error: &io::Error) -> Option<Self> {
+        Some(error.get_ref()?.downcast_ref::<Failure>()?.kind)
+    }
+}
+
 impl From<Failure> for io::Error {
     fn from(failure: Failure) -> Self {
         let kind = match failure.kind {
-            FailureKind::Missing => io::ErrorKind::NotFound,
+            FailureKind::Missing | FailureKind::Hidden => io::ErrorKind::NotFound,
             // Some stores refuse to delete a locked object with the status 400.
             FailureKind::Denied | FailureKind::Unsupported => io::ErrorKind::PermissionDenied,
             _ => io::ErrorKind::Other,

@@ -4,47 +4,56 @@
 //!
 //! - `variables`: the `AWS_*` variables.
 //! - `transport` and `trust`: HTTP with a limit for stalls, and the trusted certificates.
-//! - `hedging`: copies of a small request that gets no response.
+//! - `retry` and `hedging`: repeats of a request that fails, and copies of one that gets no response.
 //! - `token_file`: credentials from a file that may hang.
 //! - `failure` and `xml`: the cause of a failure, and listings with foreign objects.
+//! - `versions`: what is behind delete markers.
 
 mod failure;
 mod hedging;
+mod retry;
 #[cfg(test)]
 mod tests;
 mod token_file;
 mod transport;
 mod trust;
 mod variables;
+mod versions;
 pub mod xml;
 
+use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
+use conclave_archive::Absence;
+use conclave_archive::listing::{Form, Listing, StoredObject};
 use futures::StreamExt;
 use futures::future::try_join_all;
 use object_store::aws::{AmazonS3, AmazonS3ConfigKey, Checksum};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::MultipartStore;
 use object_store::path::{Path, PathPart};
-use object_store::{MultipartId, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{GetOptions, MultipartId, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt};
 use tokio_util::io::StreamReader;
 
 use self::failure::{Failure, FailureKind};
+use self::retry::with_retries;
 use self::token_file::isolate_token_file;
 use self::transport::Transport;
 pub(crate) use self::variables::has_credentials;
 use self::variables::{Variables, read_variables};
+use self::versions::{HiddenKeys, VersionLister};
+use self::xml::ListedKeys;
 use crate::root::Root;
 
 /// The size of one request to S3. A broken connection costs at most this many bytes.
 const TRANSFER_BYTES: usize = 8 << 20;
 /// The number of parts of an upload that are on their way at once.
 const PARALLEL_PARTS: usize = 2;
-/// The pauses between the attempts of a request.
-const RETRY_PAUSES_MS: [u64; 4] = [100, 200, 400, 800];
 
 /// A missing object is the error [`io::ErrorKind::NotFound`], and a refusal for a single object is
 /// [`io::ErrorKind::PermissionDenied`]. The message of each error has the next step.
@@ -56,6 +65,7 @@ pub(crate) struct S3Storage {
     checksum_client: Option<AmazonS3>,
     refuses_checksums: AtomicBool,
     transport: Transport,
+    versions: VersionLister,
     prefix: Path,
     encoded_prefix: Path,
 }
@@ -84,6 +94,7 @@ impl S3Storage {
             .with_disable_bulk_delete(true);
         let builder = isolate_token_file(builder, &transport).map_err(Failure::from)?;
         let client = builder.clone().build().map_err(Failure::from)?;
+        let versions = VersionLister::new(&builder, client.clone(), transport.clone());
         let checksum_client = match builder.get_config_value(&AmazonS3ConfigKey::Checksum) {
             Some(_) => None,
             None => {
@@ -104,6 +115,7 @@ impl S3Storage {
             checksum_client,
             refuses_checksums: AtomicBool::new(false),
             transport,
+            versions,
             prefix: parts.collect(),
             encoded_prefix: Path::from(prefix),
         })
@@ -120,48 +132,103 @@ impl S3Storage {
         self.transport.has_seen_versions()
     }
 
-    pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Vec<(String, SystemTime)>> {
-        let folder = self.path(subfolder);
-        let listing = with_retries(|| self.client.list_with_delimiter(Some(&folder))).await?;
-        let mut objects = Vec::new();
-        for object in listing.objects {
-            if let Some(name) = object.location.filename()
-                && folder.clone().join(name) == object.location
-            {
-                objects.push((format!("{subfolder}/{name}"), object.last_modified.into()));
+    /// The current objects.
+    pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Listing> {
+        let prefix = self.key_prefix(subfolder);
+        let mut listing = Listing::default();
+        let mut page_token = None;
+        loop {
+            let options = PaginatedListOptions {
+                delimiter: Some("/".into()),
+                page_token,
+                ..PaginatedListOptions::default()
+            };
+            let page = with_retries(|| self.client.list_paginated(Some(&prefix), options.clone()));
+            let mut page = page.await?;
+            // The library has seen only the plain keys.
+            let keys: ListedKeys = page.result.extensions.remove().unwrap_or_default();
+            let dated =
+                page.result.objects.iter().map(|it| (it.location.as_ref(), it.last_modified));
+            let times: HashMap<_, _> = dated.collect();
+            for (key, is_cold) in keys.objects {
+                let changed =
+                    times.get(key.as_str()).map_or(SystemTime::UNIX_EPOCH, |it| (*it).into());
+                let form = if is_cold { Form::Cold } else { Form::File };
+                add_key(&mut listing, subfolder, key.strip_prefix(&prefix), changed, form);
+            }
+            for key in keys.folders {
+                add_key(
+                    &mut listing,
+                    subfolder,
+                    key.strip_prefix(&prefix),
+                    SystemTime::UNIX_EPOCH,
+                    Form::File,
+                );
+            }
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() {
+                return Ok(listing.sorted());
             }
         }
-        Ok(objects)
     }
 
-    pub(crate) async fn list_folders(&self, subfolder: &str) -> io::Result<Vec<String>> {
-        let folder = self.path(subfolder);
-        let listing = with_retries(|| self.client.list_with_delimiter(Some(&folder))).await?;
-        let names = listing.common_prefixes.iter().filter_map(Path::filename);
-        Ok(names.map(|name| format!("{subfolder}/{name}")).collect())
+    /// The hidden objects, and all subfolders. Empty if the store shows no versions.
+    pub(crate) async fn list_hidden(&self, subfolder: &str) -> io::Result<Listing> {
+        let prefix = self.key_prefix(subfolder);
+        let HiddenKeys { versions, folders } =
+            self.versions.find_keys(&prefix).await?.unwrap_or_default();
+        let hidden = versions.into_keys().map(|key| (key, Form::Hidden));
+        let mut listing = Listing::default();
+        for (key, form) in hidden.chain(folders.into_iter().map(|key| (key, Form::File))) {
+            add_key(
+                &mut listing,
+                subfolder,
+                key.strip_prefix(&prefix),
+                SystemTime::UNIX_EPOCH,
+                form,
+            );
+        }
+        Ok(listing)
     }
 
-    /// Returns the length too. The download begins with the first read.
+    /// The ids of the versions that a delete marker hides, oldest first. `None` if the store shows no
+    /// versions.
+    pub(crate) async fn find_hidden(&self, object: &str) -> io::Result<Option<Vec<String>>> {
+        let key = self.path(object).to_string();
+        let found = self.versions.find_keys(&key).await?;
+        Ok(found.map(|mut found| found.versions.remove(&key).unwrap_or_default().into()))
+    }
+
+    /// Whether the bucket keeps versions, but has refused to list them.
+    pub(crate) fn has_unseen_versions(&self) -> bool {
+        self.versions.is_refused() && self.keeps_versions()
+    }
+
+    /// Reads the current version, or else the given one. Returns the length too. The download begins
+    /// with the first read.
     pub(crate) async fn read(
         &self,
         object: &str,
+        version: Option<String>,
     ) -> io::Result<(impl AsyncBufRead + Send + Unpin + use<>, u64)> {
         let (client, path) = (self.client.clone(), self.path(object));
-        let bytes = match with_retries(|| client.head(&path)).await {
-            Ok(metadata) => metadata.size,
+        let options = GetOptions { version, ..GetOptions::default() };
+        let head = || client.get_opts(&path, GetOptions { head: true, ..options.clone() });
+        let bytes = match with_retries(head).await {
+            Ok(response) => response.meta.size,
             Err(failure)
                 if matches!(failure.kind, FailureKind::Denied | FailureKind::Unsupported) =>
             {
                 // The response to HEAD has no body, and so does not name the cause.
-                with_retries(|| client.get_range(&path, 0..1)).await?;
-                with_retries(|| client.head(&path)).await?.size
+                get_range(&client, &path, &options, 0..1).await?;
+                with_retries(head).await?.meta.size
             }
             Err(failure) => return Err(failure.into()),
         };
         let ranges = futures::stream::iter((0..bytes).step_by(TRANSFER_BYTES)).then(move |start| {
             let range = start..bytes.min(start.saturating_add(TRANSFER_BYTES as u64));
-            let (client, path) = (client.clone(), path.clone());
-            async move { with_retries(|| client.get_range(&path, range.clone())).await }
+            let (client, path, options) = (client.clone(), path.clone(), options.clone());
+            async move { get_range(&client, &path, &options, range).await }
         });
         Ok((StreamReader::new(ranges.boxed()), bytes))
     }
@@ -207,7 +274,9 @@ impl S3Storage {
         let path = self.path(object);
         match with_retries(|| self.client.delete(&path)).await {
             // Amazon S3 confirms the deletion of a missing object, and other stores answer 404.
-            Err(failure) if failure.kind != FailureKind::Missing => Err(failure.into()),
+            Err(failure) if !matches!(failure.kind, FailureKind::Missing | FailureKind::Hidden) => {
+                Err(failure.into())
+            }
             _ => Ok(()),
         }
     }
@@ -220,6 +289,60 @@ impl S3Storage {
         path.extend(name.split('/'));
         path
     }
+
+    /// The start of the keys in a subfolder, whose name may be as odd as any key.
+    fn key_prefix(&self, subfolder: &str) -> String {
+        let (root, name) = match Root::split(subfolder) {
+            (Root::Given, name) => (&self.prefix, name),
+            (Root::Encoded, name) => (&self.encoded_prefix, name),
+        };
+        if root.as_ref().is_empty() { format!("{name}/") } else { format!("{root}/{name}/") }
+    }
+}
+
+/// What the store has said about the object, if `error` is such an answer.
+pub(crate) fn find_absence(error: &io::Error) -> Option<Absence> {
+    match FailureKind::of(error)? {
+        FailureKind::Hidden => Some(Absence::Hidden),
+        FailureKind::Cold => Some(Absence::Cold),
+        _ => None,
+    }
+}
+
+/// Whether a request has failed for a reason that has nothing to do with its object.
+pub(crate) fn is_outage(error: &io::Error) -> bool {
+    use FailureKind::{Permanent, Stalled, Transient};
+    matches!(FailureKind::of(error), Some(Transient | Stalled | Permanent))
+}
+
+/// Adds the object or the folder that a key stands for. `rest` follows the subfolder in the key.
+fn add_key(
+    listing: &mut Listing,
+    subfolder: &str,
+    rest: Option<&str>,
+    changed: SystemTime,
+    form: Form,
+) {
+    // Consoles make a folder by writing an empty object with its name.
+    let Some(rest) = rest.filter(|rest| !rest.is_empty()) else { return };
+    match rest.split_once('/') {
+        Some((folder, _)) => listing.folders.push(format!("{subfolder}/{folder}")),
+        None => listing.objects.push(StoredObject {
+            path: format!("{subfolder}/{rest}"),
+            changed,
+            form,
+        }),
+    }
+}
+
+async fn get_range(
+    client: &AmazonS3,
+    path: &Path,
+    options: &GetOptions,
+    range: Range<u64>,
+) -> Result<Bytes, Failure> {
+    let options = GetOptions { range: Some(range.into()), ..options.clone() };
+    with_retries(|| async { client.get_opts(path, options.clone()).await?.bytes().await }).await
 }
 
 /// Uploads a small object in one request, and a large object in parts.
@@ -273,29 +396,5 @@ async fn read_batch(content: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes>
 }
 
 fn is_unsupported(error: &io::Error) -> bool {
-    let failure = error.get_ref().and_then(|inner| inner.downcast_ref::<Failure>());
-    failure.is_some_and(|failure| failure.kind == FailureKind::Unsupported)
-}
-
-/// Repeats a request after transient failures, and once after a stall. Each attempt has a new
-/// signature, because a signature expires after 15 minutes and a slow attempt can take longer.
-async fn with_retries<T, F>(request: impl Fn() -> F) -> Result<T, Failure>
-where
-    F: Future<Output = object_store::Result<T>>,
-{
-    let mut pauses = RETRY_PAUSES_MS.into_iter();
-    let mut has_stalled = false;
-    loop {
-        let failure = match request().await {
-            Ok(response) => return Ok(response),
-            Err(error) => Failure::from(error),
-        };
-        match failure.kind {
-            FailureKind::Transient => {}
-            FailureKind::Stalled if !has_stalled => has_stalled = true,
-            _ => return Err(failure),
-        }
-        let Some(pause_ms) = pauses.next() else { return Err(failure) };
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-    }
+    FailureKind::of(error) == Some(FailureKind::Unsupported)
 }

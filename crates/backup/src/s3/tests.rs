@@ -3,6 +3,7 @@
 use std::io::{Cursor, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use conclave_s3_mock::{Response, Store, self_signed_parameters};
 use rcgen::{CertificateParams, Issuer, KeyPair};
@@ -29,7 +30,7 @@ async fn write(s3: &S3Storage, content: &[u8]) -> io::Result<()> {
 
 async fn read(s3: &S3Storage, object: &str) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    tokio::io::copy_buf(&mut s3.read(object).await?.0, &mut content).await?;
+    tokio::io::copy_buf(&mut s3.read(object, None).await?.0, &mut content).await?;
     Ok(content)
 }
 
@@ -131,7 +132,7 @@ async fn a_prefix_is_used_as_given_and_the_encoded_prefix_stays_readable() {
         assert_eq!(s3.has_encoded_root(), given != encoded, "{prefix}");
         write(&s3, b"new").await.unwrap();
         assert_eq!(store.bucket().keys(""), [format!("{given}{OBJECT}")]);
-        assert_eq!(s3.list("audit").await.unwrap()[0].0, OBJECT);
+        assert_eq!(s3.list("audit").await.unwrap().objects[0].path, OBJECT);
         for _also_when_missing in 0..2 {
             s3.delete(OBJECT).await.unwrap();
             assert!(store.bucket().objects.is_empty());
@@ -139,19 +140,55 @@ async fn a_prefix_is_used_as_given_and_the_encoded_prefix_stays_readable() {
 
         store.bucket().objects.insert(format!("{encoded}{OBJECT}"), b"old".to_vec());
         let listed = s3.list(&Root::Encoded.object("audit")).await.unwrap();
-        assert_eq!(read(&s3, &listed[0].0).await.unwrap(), b"old");
+        assert_eq!(read(&s3, &listed.objects[0].path).await.unwrap(), b"old");
     }
 }
 
 #[tokio::test]
-async fn foreign_objects_neither_stop_nor_enter_a_listing() {
+async fn a_listing_names_every_object_however_odd_its_key_is() {
     let store = Store::start();
     let foreign = ["", ".", "..", "/a", "\u{1}", "1.seg ", "<Key>", "copy/3.seg", "ü"];
     for name in foreign.into_iter().chain(["1.seg", "z.seg"]) {
         store.bucket().objects.insert(format!("p/audit/{name}"), Vec::new());
     }
     let listed = open(&store, &[]).list("audit").await.unwrap();
-    assert_eq!(Vec::from_iter(listed.into_iter().map(|it| it.0)), [OBJECT, "audit/z.seg"]);
+    let names = Vec::from_iter(listed.objects.iter().map(StoredObject::name));
+    assert_eq!(names, ["\u{1}", ".", "..", "1.seg", "1.seg ", "<Key>", "z.seg", "ü"]);
+    assert_eq!(listed.folders, ["audit/", "audit/copy"]);
+}
+
+#[tokio::test]
+async fn hidden_and_cold_objects_are_told_from_missing_ones_and_from_an_outage() {
+    let store = Store::start();
+    store.bucket().has_object_lock = true;
+    let s3 = try_open(&store, "R&D ü+", &[]).unwrap();
+    let key = |name| format!("R&D ü+/audit/{name}");
+    for name in ["1", "10", "2", "3", "cold", "old/4"] {
+        store.bucket().objects.insert(key(name), name.into());
+        assert!(name == "cold" || store.bucket().delete(&key(name)));
+    }
+    store.bucket().cold.insert(key("cold"));
+    let hidden = s3.list_hidden("audit").await.unwrap().sorted();
+    assert_eq!(
+        Vec::from_iter(hidden.objects.iter().map(StoredObject::name)),
+        ["1", "10", "2", "3"]
+    );
+    assert_eq!(hidden.folders, ["audit/old"]);
+    assert_eq!(s3.list("audit").await.unwrap().objects[0].form, Form::Cold);
+    let version = s3.find_hidden("audit/10").await.unwrap().unwrap().pop();
+    assert_eq!(s3.read("audit/10", version).await.unwrap().1, 2);
+    assert_eq!(s3.find_hidden("audit/4").await.unwrap(), Some(Vec::new()));
+    for (name, expected) in
+        [("1", Some(Absence::Hidden)), ("cold", Some(Absence::Cold)), ("4", None)]
+    {
+        let error = read(&s3, &format!("audit/{name}")).await.unwrap_err();
+        assert_eq!((find_absence(&error), is_outage(&error)), (expected, false));
+    }
+
+    fail_first(&store, usize::MAX, Response::error(503, "SlowDown"));
+    assert!(is_outage(&s3.list_hidden("audit").await.unwrap_err()) && !s3.has_unseen_versions());
+    fail_first(&store, usize::MAX, Response::error(403, "AccessDenied"));
+    assert!(s3.list_hidden("audit").await.unwrap().objects.is_empty() && s3.has_unseen_versions());
 }
 
 #[tokio::test]

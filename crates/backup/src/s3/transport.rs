@@ -22,11 +22,11 @@ use object_store::{ClientConfigKey, ClientOptions};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::failure::{Failure, describe};
+use super::failure::{Failure, FailureKind, describe};
 use super::hedging::Hedging;
 use super::trust::tls_config;
 use super::variables::{HttpSettings, parse_switch};
-use super::xml::{StoreError, without_foreign_objects};
+use super::xml::{ListedKeys, StoreError, without_foreign_objects};
 
 /// The largest response. Objects are read in smaller ranges, and a listing has 1,000 keys.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -130,7 +130,7 @@ impl Transport {
         // The services for credentials get no signature, and `object_store` reads their statuses.
         let is_signed = request.headers().contains_key("x-amz-content-sha256");
         let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type=2"));
-        let (head, body) = self.exchange(request, host).await?.into_parts();
+        let (mut head, body) = self.exchange(request, host).await?.into_parts();
         if shows_versions(&head.headers) {
             self.has_seen_versions.store(true, Ordering::Relaxed);
         }
@@ -138,11 +138,19 @@ impl Transport {
             (false, _) if is_signed => {
                 let region =
                     head.headers.get("x-amz-bucket-region").and_then(|it| it.to_str().ok());
-                return Err(Failure::refused(host, head.status, &StoreError::parse(&body), region));
+                let mut failure =
+                    Failure::refused(host, head.status, &StoreError::parse(&body), region);
+                if failure.kind == FailureKind::Missing && has_delete_marker(&head.headers) {
+                    failure.kind = FailureKind::Hidden;
+                }
+                return Err(failure);
             }
-            (true, true) => without_foreign_objects(&body)
-                .ok_or_else(|| Failure::not_s3(host, "something other than a list of objects"))?
-                .into(),
+            (true, true) => {
+                head.extensions.insert(ListedKeys::parse(&body));
+                without_foreign_objects(&body)
+                    .ok_or_else(|| Failure::not_s3(host, "something other than a list of objects"))?
+                    .into()
+            }
             _ => body.into(),
         };
         Ok(HttpResponse::from_parts(head, body))
@@ -211,8 +219,12 @@ fn host_of(url: &Uri) -> String {
 fn shows_versions(headers: &HeaderMap) -> bool {
     match headers.get("x-amz-version-id") {
         Some(version) => version != "null" && !version.is_empty(),
-        None => headers.get("x-amz-delete-marker").is_some_and(|marker| marker == "true"),
+        None => has_delete_marker(headers),
     }
+}
+
+fn has_delete_marker(headers: &HeaderMap) -> bool {
+    headers.get("x-amz-delete-marker").is_some_and(|marker| marker == "true")
 }
 
 /// A body that reports how many bytes the connection has taken.

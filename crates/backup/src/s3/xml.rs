@@ -22,12 +22,7 @@ impl StoreError {
     pub fn parse(body: &[u8]) -> Self {
         let body = String::from_utf8_lossy(body);
         let quote = |name| {
-            let mut text = element(&body, name).unwrap_or_default().to_owned();
-            for (entity, letter) in
-                [("&quot;", "\""), ("&#34;", "\""), ("&apos;", "'"), ("&#39;", "'"), ("&amp;", "&")]
-            {
-                text = text.replace(entity, letter);
-            }
+            let text = unescape(element(&body, name).unwrap_or_default());
             let letters = text.trim().chars().take(QUOTE_CHARS_MAX);
             letters.map(|letter| if letter.is_ascii_graphic() { letter } else { ' ' }).collect()
         };
@@ -53,6 +48,100 @@ pub fn without_foreign_objects(body: &[u8]) -> Option<String> {
     retain_elements(&body, "Contents", |object| element(object, "Key").is_some_and(is_plain_key))
 }
 
+/// All keys in a page of a listing, however odd they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ListedKeys {
+    /// Each key, and whether its storage class needs a restore before a read.
+    pub objects: Vec<(String, bool)>,
+    /// The common prefixes.
+    pub folders: Vec<String>,
+}
+
+/// A page of the response to ListObjectVersions.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct VersionsPage {
+    /// The keys whose current version is a delete marker.
+    pub marked: Vec<String>,
+    /// The key and the id of each version that is not current. A key's newest version comes first.
+    pub old_versions: Vec<(String, String)>,
+    /// The common prefixes.
+    pub folders: Vec<String>,
+    /// The key and the id after which the next page begins.
+    pub next: Option<(String, String)>,
+}
+
+impl ListedKeys {
+    /// Accepts any bytes.
+    pub fn parse(body: &[u8]) -> Self {
+        let body = String::from_utf8_lossy(body);
+        let is_cold = |it| matches!(element(it, "StorageClass"), Some("GLACIER" | "DEEP_ARCHIVE"));
+        let objects = elements(&body, "Contents").map(|it| (text(it, "Key"), is_cold(it)));
+        Self { objects: objects.collect(), folders: parse_folders(&body) }
+    }
+}
+
+impl VersionsPage {
+    /// `None` for any other body. A store without versions may ignore the request's parameter.
+    pub fn parse(body: &[u8]) -> Option<Self> {
+        let body = String::from_utf8_lossy(body);
+        let body = body.split_once("<ListVersionsResult")?.1;
+        let is_current = |it: &&str| element(it, "IsLatest") == Some("true");
+        let markers = elements(body, "DeleteMarker").filter(is_current);
+        let old = elements(body, "Version").filter(|it| !is_current(it));
+        let next = (text(body, "NextKeyMarker"), text(body, "NextVersionIdMarker"));
+        Some(Self {
+            marked: markers.map(|it| text(it, "Key")).collect(),
+            old_versions: old.map(|it| (text(it, "Key"), text(it, "VersionId"))).collect(),
+            folders: parse_folders(body),
+            next: (element(body, "IsTruncated") == Some("true")).then_some(next),
+        })
+    }
+}
+
+fn parse_folders(xml: &str) -> Vec<String> {
+    elements(xml, "CommonPrefixes").map(|folder| text(folder, "Prefix")).collect()
+}
+
+/// The text in the first element with this name. Empty without one.
+fn text(xml: &str, name: &str) -> String {
+    unescape(element(xml, name).unwrap_or_default())
+}
+
+/// Keeps an unknown entity as it is.
+fn unescape(escaped: &str) -> String {
+    let decode = |entity: &str| match entity {
+        "amp" => Some('&'),
+        "lt" => Some('<'),
+        "gt" => Some('>'),
+        "quot" => Some('"'),
+        "apos" => Some('\''),
+        _ => match entity.strip_prefix("#x") {
+            Some(digits) => u32::from_str_radix(digits, 16).ok()?.try_into().ok(),
+            None => entity.strip_prefix('#')?.parse::<u32>().ok()?.try_into().ok(),
+        },
+    };
+    let mut parts = escaped.split('&');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let decoded = part.split_once(';').and_then(|(entity, rest)| Some((decode(entity)?, rest)));
+        let (letter, rest) = decoded.unwrap_or(('&', part));
+        text.push(letter);
+        text += rest;
+    }
+    text
+}
+
+/// The content of each element with this name.
+fn elements<'a>(mut xml: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
+    let start = format!("<{name}>");
+    let end = format!("</{name}>");
+    std::iter::from_fn(move || {
+        let (content, rest) = xml.split_once(&start)?.1.split_once(&end)?;
+        xml = rest;
+        Some(content)
+    })
+}
+
 fn is_plain_key(key: &str) -> bool {
     let name = key.rsplit('/').next().unwrap_or_default();
     key.split('/').all(|part| !matches!(part, "" | "." | ".."))
@@ -61,8 +150,7 @@ fn is_plain_key(key: &str) -> bool {
 
 /// The content of the first element with this name.
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    Some(rest.split_once(&format!("</{name}>"))?.0)
+    elements(xml, name).next()
 }
 
 /// Removes the elements with this name whose content fails `keep`. `None` if an element has no end.

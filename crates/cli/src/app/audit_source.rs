@@ -1,28 +1,36 @@
 //! Opens the archive of `--audit-archive` for the commands that read the audit log.
 
-use std::fmt;
 use std::sync::Arc;
 
+use conclave_archive::read::{Anchor, Archive};
 use conclave_audit::VerifierKey;
-use conclave_backup::{ArchiveStore, BackupError, Location};
+use conclave_backup::{ArchiveStore, Location};
 use conclave_client::Client;
-use conclave_inspect::InspectError;
-use conclave_inspect::audit::{Archive, ArchiveFiles, AuditSource};
-use futures::future::{BoxFuture, FutureExt, TryFutureExt};
+use conclave_inspect::audit::{AuditSource, ClusterCursor};
+use conclave_proto::v1::StatusRequest;
 
 use super::App;
-use crate::{error::CliError, output::printable};
+use crate::{error::CliError, time::now_ms};
+
+/// What a further account gives instead of a location.
+const THROUGH_NODES: &str = "nodes";
 
 impl App {
     /// The log of the cluster behind `client`, with its archive if one is given.
     pub(crate) async fn audit_source(&self, client: &Client) -> Result<AuditSource, CliError> {
-        let archive = match self.archive_location()? {
-            Some(location) => {
-                Some(open_archive(&location, self.audit_key()?, Some(client.clone())).await?)
-            }
-            None => None,
-        };
-        Ok(AuditSource { client: client.clone(), archive })
+        let Some(location) = self.archive_location()? else { return Ok(client.into()) };
+        let status = client.only_open().status(StatusRequest { local_only: true }).await?.value;
+        if status.caller_account.is_empty() {
+            let anchor = Anchor::Cluster(Box::new(ClusterCursor(client.clone())));
+            let archive = open_archive(&location, self.audit_key()?, anchor).await?;
+            return Ok(AuditSource::with_archive(client, archive));
+        }
+        if location.to_string() != THROUGH_NODES {
+            self.print_warning(&format!(
+                "The nodes read their own archive for your account, so the given location is not opened; --audit-archive {THROUGH_NODES} is enough."
+            ));
+        }
+        Ok(AuditSource::through_nodes(client))
     }
 
     /// The given archive, for a command that calls no node.
@@ -31,7 +39,7 @@ impl App {
         key: VerifierKey,
     ) -> Result<Option<Arc<Archive>>, CliError> {
         let Some(location) = self.archive_location()? else { return Ok(None) };
-        Ok(Some(open_archive(&location, key, None).await?))
+        Ok(Some(open_archive(&location, key, Anchor::Listing).await?))
     }
 
     /// Whether the command line itself names an archive, and not a variable or a profile.
@@ -53,40 +61,12 @@ impl App {
     }
 }
 
-async fn open_archive(
+/// Opens an archive whose newest summary `key` has signed.
+pub(crate) async fn open_archive(
     location: &Location,
     key: VerifierKey,
-    cluster: Option<Client>,
+    anchor: Anchor,
 ) -> Result<Arc<Archive>, CliError> {
     let store = ArchiveStore::connect(location, false).await?;
-    Ok(Archive::new(Box::new(StoredFiles(store)), key, cluster))
-}
-
-struct StoredFiles(ArchiveStore);
-
-impl ArchiveFiles for StoredFiles {
-    fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<u8>>, InspectError>> {
-        self.0.read(path).map_err(|error| failure(&error)).boxed()
-    }
-
-    fn list_days<'a>(
-        &'a self,
-        folder: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<String>, InspectError>> {
-        self.0.list_days(folder).map_err(|error| failure(&error)).boxed()
-    }
-
-    fn list_files<'a>(&'a self, day: &'a str) -> BoxFuture<'a, Result<Vec<String>, InspectError>> {
-        self.0.list_files(day).map_err(|error| failure(&error)).boxed()
-    }
-}
-
-impl fmt::Display for StoredFiles {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.location().to_string().trim_end_matches('/'))
-    }
-}
-
-fn failure(error: &BackupError) -> InspectError {
-    InspectError::NotDone(printable(&error.to_string()))
+    Ok(Archive::new(Box::new(store), key, anchor, now_ms()))
 }

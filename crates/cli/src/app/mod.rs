@@ -1,6 +1,6 @@
 //! The services that all commands share: clients for the cluster, and output.
 
-mod audit_source;
+pub(crate) mod audit_source;
 mod client_options;
 mod destination;
 mod profiles;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use conclave_analysis::access::Model;
 use conclave_analysis::evidence::{
     Chapter, Evidence, Finding, LogEvidence, describe_cuts, is_report, render,
@@ -19,7 +19,8 @@ use conclave_inspect::audit::read_listed_evidence;
 use serde_json::{Value, json};
 
 use super::answers::keys::{read_keys, read_model};
-use super::residency::logs::{DomainExpectation, LogReaders, check_output_path};
+use super::audit::history::HistoryPart;
+use super::residency::logs::{DomainExpectation, LinkedArchive, LogReaders, check_output_path};
 use crate::{
     app::App,
     error::CliError,
@@ -29,6 +30,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("linked_logs").multiple(true).args(["history", "linked_archives"])))]
 pub(crate) struct ReportArgs {
     /// The start of the period: 2026-03-01, or 30d ago. The period ends now.
     #[arg(long, value_name = "TIME", default_value = "90d")]
@@ -39,9 +41,16 @@ pub(crate) struct ReportArgs {
     /// Exports with the archived entries, oldest first. For residency, also those of linked domains.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     history: Vec<PathBuf>,
-    /// The audit key of a linked domain whose exports are in --history; repeat for each domain.
-    #[arg(long = "linked-audit-key", value_name = "KEY", requires = "history")]
+    /// The audit key of a linked domain whose exports or archive are given; repeat for each domain.
+    #[arg(long = "linked-audit-key", value_name = "KEY", requires = "linked_logs")]
     linked_audit_keys: Vec<VerifierKey>,
+    /// The audit archive of the linked domain NAME; repeat for each domain.
+    #[arg(
+        long = "linked-audit-archive",
+        value_name = "NAME=LOCATION",
+        requires = "linked_audit_keys"
+    )]
+    linked_archives: Vec<LinkedArchive>,
     /// The checkpoint of an earlier report. The log must extend that earlier log.
     #[arg(long, value_name = "SIZE:HASH")]
     expect: Vec<DomainExpectation>,
@@ -60,21 +69,23 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     }
     let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
     name_further_accounts(&client, &mut model).await?;
-    let archive = app.audit_source(&client).await?.archive;
-    let reads_all = !args.history.is_empty() || !args.expect.is_empty();
-    if let Some(archive) = archive.as_ref().filter(|_| !reads_all) {
-        let reading = readers.read_summaries(archive, |summary| log.add_summary(&model, summary));
-        app.wait("reading the archive", reading).await?;
-    }
-    let mut visit = |line: &Line| {
-        if let Line::Entry(exported) = line {
-            log.add_for(&model, exported.index, &exported.entry);
+    readers.open_linked(&args.linked_archives).await?;
+    match app.audit_source(&client).await?.archive {
+        Some(archive) if args.history.is_empty() && args.expect.is_empty() => {
+            let reading =
+                readers.read_summaries(&archive, |summary| log.add_summary(&model, summary));
+            app.wait("reading the archive", reading).await?;
         }
-    };
-    readers.read_files(&args.history, &mut visit)?;
-    if let Some(archive) = archive.as_ref().filter(|_| reads_all) {
-        readers.read_archive(archive, &mut visit).await?;
+        Some(archive) => readers.set_own_archive(archive),
+        None => {}
     }
+    let mut visit = |part: HistoryPart<'_>| match part {
+        HistoryPart::Line(Line::Entry(it), _) => log.add_for(&model, it.index, &it.entry),
+        HistoryPart::Unread(summary) => log.add_summary(&model, summary),
+        HistoryPart::Line(..) | HistoryPart::Verified(_) => {}
+    };
+    readers.read_history(&args.history, &mut visit).await?;
+    let visit = |line: &Line| visit(HistoryPart::Line(line, None));
     app.wait("verifying the audit log", readers.read_cluster(&client, visit)).await?;
     let (logs, verified) = readers.finish()?;
     let (inventory, status) = read_keys(app, &client, Some(&mut model)).await?;
@@ -114,7 +125,8 @@ async fn report_further_account(
                 .to_owned(),
         ));
     }
-    app.wait("reading the audit log", read_listed_evidence(client, &mut log)).await?;
+    let source = app.audit_source(client).await?;
+    app.wait("reading the audit log", read_listed_evidence(&source, &mut log)).await?;
     let (inventory, status) = read_keys(app, client, Some(&mut model)).await?;
     let evidence = Evidence {
         model: &model,

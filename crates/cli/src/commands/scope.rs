@@ -25,6 +25,11 @@ impl Scope {
         Ok(if scope.0.is_further() { scope } else { Self::WHOLE })
     }
 
+    /// Whether the answer covers a further account.
+    pub(super) fn is_account(&self) -> bool {
+        self.0.is_further()
+    }
+
     /// Like [`App::show`].
     pub(super) fn show(
         &self,

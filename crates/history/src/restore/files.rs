@@ -3,7 +3,8 @@
 use std::fmt;
 
 use conclave_backup::{
-    Catalog, Journal, JournalCoverage, JournalObject, Manifest, SignedManifest, read_restores,
+    Catalog, Journal, JournalCoverage, JournalObject, JournalStart, Manifest, SignedManifest,
+    read_restores,
 };
 use conclave_seal::DomainId;
 use conclave_store::{Kind, MemoryStore, ReadError, public};
@@ -25,6 +26,8 @@ pub struct Query {
     pub known: JournalCoverage,
     /// If material of the source waits for the journal: all log indexes but those that may have saved it.
     pub confirmed: Option<JournalCoverage>,
+    /// The state that a replay continues. `None` if the plan only salvages.
+    pub start: Option<JournalStart>,
 }
 
 /// The contents of one or more copies of a repository.
@@ -90,6 +93,10 @@ impl Query {
             signer: source.identity()?,
             known: JournalCoverage::from([covered.into_ranges(), rejected].concat()),
             confirmed: find_unconfirmed_range(source)?.map(JournalCoverage::outside),
+            start: Some(JournalStart {
+                recovery_ms: source.history()?.time_ms,
+                log_index: source.last_index,
+            }),
         })
     }
 
@@ -99,12 +106,17 @@ impl Query {
     /// If a record is unreadable.
     pub fn for_import(live: Source<'_>) -> Result<Self, PlanError> {
         let known = JournalCoverage::read(live.records, live.last_index)?;
-        Ok(Self { signer: live.domain, known, confirmed: None })
+        Ok(Self { signer: live.domain, known, confirmed: None, start: None })
     }
 
     /// All objects, under any identity key.
     pub fn for_revival(live: Source<'_>) -> Self {
-        Self { signer: live.domain, known: JournalCoverage::default(), confirmed: None }
+        Self {
+            signer: live.domain,
+            known: JournalCoverage::default(),
+            confirmed: None,
+            start: None,
+        }
     }
 }
 
@@ -129,6 +141,14 @@ impl RepositoryFiles {
         for (position, backup) in self.backups.iter_mut().enumerate() {
             backup.position = position;
         }
+    }
+
+    /// Sets the objects outside [`Query::known`], without the hidden ones that must not count. Call it
+    /// after adding the backups.
+    pub fn set_journal(&mut self, mut journal: Journal, query: &Query) {
+        let backups = Vec::from_iter(self.backups.iter().map(|it| (it.recovery_ms, it.manifest())));
+        journal.select_hidden(&backups, query.start);
+        self.journal = journal;
     }
 
     /// The backups of all histories, oldest first.

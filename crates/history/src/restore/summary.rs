@@ -53,6 +53,10 @@ pub struct JournalSummary {
     pub missing_rules: BTreeMap<String, BTreeSet<String>>,
     /// The objects that cannot be used.
     pub problems: Vec<JournalProblem>,
+    /// The objects that were read behind delete markers.
+    pub hidden: Vec<String>,
+    /// A clause for each repository whose hidden objects could not be seen.
+    pub unseen: Vec<String>,
     /// Why a repository could not be read.
     pub listing_error: Option<String>,
     /// Where the source's nodes kept the journal, if the given repository is neither that one nor a copy.

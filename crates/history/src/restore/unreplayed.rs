@@ -136,11 +136,12 @@ impl<'a> Unreplayed<'a> {
 
     /// The keys that the state in `preview` lacks, under its domain key.
     pub(super) fn salvage(
-        self,
+        mut self,
         preview: &Preview<'_>,
         shares: &[Zeroizing<String>],
         summary: &mut JournalSummary,
     ) -> Result<StagedKeys, PlanError> {
+        self.journal.drop_replay_only();
         let keyrings = Keyrings::new(preview.keyring, shares, self.backups);
         let mut salvage = Salvage::new(keyrings, preview.source.records);
         let newer: Vec<_> = self.newer.iter().map(|it| &self.backups[*it]).collect();

@@ -25,7 +25,9 @@ use crate::error::InspectError;
 /// The start and the gaps of the log. Read the coverage after the entries, so that it includes a
 /// concurrent archiving, and the files that the archive lacks. It holds from `since_ms` on.
 pub async fn read_coverage(source: &AuditSource, since_ms: u64) -> Result<Coverage, InspectError> {
-    let Some(archive) = &source.archive else { return read_kept_coverage(source).await };
+    if !source.covers_archive() {
+        return read_kept_coverage(source).await;
+    }
     let first_kept = source.client.head(AuditHeadRequest::default()).await?.value.first;
     let mut events = BTreeMap::new();
     for action in [AuditAction::MigrateDomain, AuditAction::RecoverDomain] {
@@ -33,17 +35,22 @@ pub async fn read_coverage(source: &AuditSource, since_ms: u64) -> Result<Covera
             ListAuditRequest { action: action.name().to_owned(), since_ms, ..Default::default() };
         events.extend(collect(source, request).await?);
     }
-    let links = archive.links(0..u64::MAX, since_ms).await?;
-    if links.is_empty() && first_kept == 0 {
-        return read_kept_coverage(source).await;
-    }
-    let gaps = archive.gaps();
-    let start_ms = match links.first() {
-        // Otherwise the log reaches back beyond the period.
-        Some(oldest) if oldest.entries.start == 0 || !gaps.is_empty() => oldest.first_ms,
-        _ => since_ms,
+    let start_ms = match &source.archive {
+        Some(archive) => match archive.links(0..u64::MAX, since_ms).await?.first() {
+            None if first_kept == 0 => return read_kept_coverage(source).await,
+            Some(oldest) if oldest.entries.start == 0 || !archive.gaps().is_empty() => {
+                oldest.first_ms
+            }
+            // The log reaches back beyond the period.
+            _ => since_ms,
+        },
+        None => {
+            let action = AuditAction::CreateAccount.name().to_owned();
+            let request = ListAuditRequest { action, since_ms, limit: 1, ..Default::default() };
+            collect(source, request).await?.values().next().map_or(since_ms, |it| it.time_ms)
+        }
     };
-    let mut coverage = Coverage::with_gaps(start_ms, gaps);
+    let mut coverage = Coverage::with_gaps(start_ms, source.gaps());
     events.values().for_each(|entry| coverage.add_event(entry));
     Ok(coverage)
 }
@@ -77,7 +84,7 @@ pub async fn warn_of_lost_entries(
 ) -> Result<Vec<String>, InspectError> {
     let ListAuditRequest { principal, action, resource, outcome, emergency, since_ms, .. } =
         request;
-    if source.archive.is_some() {
+    if source.covers_archive() {
         return Ok(read_coverage(source, *since_ms)
             .await?
             .gaps(*since_ms)
@@ -125,18 +132,17 @@ pub async fn coverage(client: &Client, since_ms: u64) -> Result<Vec<String>, Ins
 
 /// Folds all entries that a further account may list.
 pub async fn read_listed_evidence(
-    client: &Client,
+    source: &AuditSource,
     log: &mut LogEvidence,
 ) -> Result<(), InspectError> {
-    let source = &client.into();
     let start = || Search::start(source, ListAuditRequest::default());
-    let mut search = retry_throttled(client, start).await?;
+    let mut search = retry_throttled(&source.client, start).await?;
     while let Some(item) = search.next().await? {
         if let Some(entry) = &item.entry {
             log.add_listed(item.index, entry);
         }
     }
-    log.end_listing(read_kept_coverage(source).await?);
+    log.end_listing(read_coverage(source, 0).await?);
     Ok(())
 }
 

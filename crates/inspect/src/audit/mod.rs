@@ -1,6 +1,5 @@
 //! Reads the audit log.
 
-mod archive;
 mod folds;
 mod receipt;
 mod scope;
@@ -9,7 +8,6 @@ mod source;
 mod stream;
 mod usage;
 
-pub use archive::{Archive, ArchiveFiles, Branch, BranchFinder};
 pub use folds::{
     coverage, policy_history, read_coverage, read_listed_evidence, role_history,
     warn_of_lost_entries,
@@ -18,6 +16,6 @@ pub use receipt::{ReceiptBuilder, fetch_receipt, find_request};
 pub use scope::read_key_scope;
 pub(crate) use search::collect;
 pub use search::{Search, SearchProgress};
-pub use source::AuditSource;
+pub use source::{AuditSource, ClusterCursor};
 pub use stream::ExportStream;
 pub use usage::read_usage;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use conclave_archive::read::{ArchiveQuery, FileMatches, ReadError};
 use conclave_audit::action::AuditAction;
 use conclave_audit::index::{MORE_RESOURCES_MAX, ResourceName};
 use conclave_client::{Client, ItemStream};
 use conclave_proto::audit::Entry;
-use conclave_proto::v1::{ListAuditRequest, ListAuditResponse};
+use conclave_proto::v1::{AuditRange, ListAuditRequest, ListAuditResponse, UnreadEntries};
 use futures::stream::{BoxStream, TryStreamExt};
 
-use super::archive::ArchiveQuery;
 use super::source::AuditSource;
 use crate::calls::retry_throttled;
 use crate::error::InspectError;
@@ -34,7 +34,7 @@ enum Part {
         older: Range<u64>,
     },
     Archive {
-        files: BoxStream<'static, Result<(Vec<ListAuditResponse>, u64), InspectError>>,
+        files: BoxStream<'static, Result<FileMatches, ReadError>>,
         found: std::vec::IntoIter<ListAuditResponse>,
     },
     End,
@@ -78,7 +78,8 @@ impl Search {
         request: ListAuditRequest,
         actions: &'static [AuditAction],
     ) -> Result<Self, InspectError> {
-        let request = ListAuditRequest { progress: true, ..request };
+        let request =
+            ListAuditRequest { progress: true, archived: source.is_through_nodes(), ..request };
         let progress = SearchProgress { found: 0, remaining: None };
         let mut search =
             Self { source: source.clone(), request, actions, part: Part::End, progress };
@@ -113,8 +114,9 @@ impl Search {
     async fn advance(&mut self) -> Result<Option<ListAuditResponse>, InspectError> {
         match &mut self.part {
             Part::Nodes { listing, older } => match listing.stream.next().await? {
-                Some(ListAuditResponse { progress: Some(report), .. }) => {
-                    self.progress.remaining = Some(report.remaining)
+                Some(ListAuditResponse { progress: Some(report), unread, .. }) => {
+                    self.progress.remaining = Some(report.remaining);
+                    self.source.note_unread(unread);
                 }
                 Some(item) => return Ok(listing.selects(&item).then_some(item)),
                 None => {
@@ -124,7 +126,7 @@ impl Search {
             },
             Part::Archive { found, .. } if found.len() > 0 => return Ok(found.next()),
             Part::Archive { files, found } => match files.try_next().await? {
-                Some((matches, remaining)) => {
+                Some(FileMatches { found: matches, remaining, .. }) => {
                     *found = matches.into_iter();
                     self.progress.remaining = Some(remaining);
                 }
@@ -140,11 +142,18 @@ impl Search {
     async fn enter_nodes(&mut self) -> Result<(), InspectError> {
         let mut listing =
             Box::new(NodeListing::start(&self.source.client, self.request.clone()).await?);
-        if self.source.archive.is_some() && listing.first.is_none() {
+        if self.source.covers_archive() && listing.first.is_none() {
             listing.read_start().await?;
             listing.first.ok_or(InspectError::Protocol(
                 "the node does not say where its audit log begins",
             ))?;
+        }
+        if let Some(end) = listing.first.filter(|first| *first > self.request.first) {
+            self.source.note_unread([UnreadEntries {
+                entries: Some(AuditRange { first: self.request.first, end }),
+                end_ms: u64::MAX,
+                description: format!("the entries before {end} were not read, because the node has no archive, or is too old to search it"),
+            }]);
         }
         let older = self.request.first
             ..listing.first.filter(|_| self.source.archive.is_some()).unwrap_or(0);
@@ -214,12 +223,25 @@ pub(crate) async fn collect_among(
     request: ListAuditRequest,
     actions: &'static [AuditAction],
 ) -> Result<BTreeMap<u64, Entry>, InspectError> {
-    let mut search =
-        retry_throttled(&source.client, || Search::start_among(source, request.clone(), actions))
-            .await?;
+    // A node learns of the actions only through the filter.
+    let requests =
+        match source.is_through_nodes() && request.action.is_empty() && !actions.is_empty() {
+            true => {
+                let of_action = |it: &AuditAction| ListAuditRequest {
+                    action: it.name().to_owned(),
+                    ..request.clone()
+                };
+                actions.iter().map(of_action).collect()
+            }
+            false => vec![request],
+        };
     let mut entries = BTreeMap::new();
-    while let Some(item) = search.next().await? {
-        entries.extend(item.entry.map(|entry| (item.index, entry)));
+    for request in requests {
+        let start = || Search::start_among(source, request.clone(), actions);
+        let mut search = retry_throttled(&source.client, start).await?;
+        while let Some(item) = search.next().await? {
+            entries.extend(item.entry.map(|entry| (item.index, entry)));
+        }
     }
     Ok(entries)
 }

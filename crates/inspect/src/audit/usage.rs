@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use conclave_analysis::usage::{Coverage, Usage};
+use conclave_archive::read::{Archive, ArchiveQuery};
 use conclave_audit::repeats::{RepeatDetector, WINDOW_MS};
 use conclave_proto::v1::ListAuditRequest;
 use futures::TryStreamExt;
 
-use super::archive::{Archive, ArchiveQuery};
 use super::folds::read_coverage;
 use super::search::{Search, SearchProgress};
 use super::source::AuditSource;

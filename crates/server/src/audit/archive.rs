@@ -9,71 +9,30 @@
 use std::sync::Arc;
 
 use conclave_api::error::{RequestError, internal, invalid, precondition, unavailable};
+use conclave_archive::keep::Removable;
+use conclave_audit::archive::ARCHIVE_TARGET;
 use conclave_audit::entry::MAX_TEXT;
 use conclave_audit::parameters::Step;
 use conclave_audit::{Checkpoint, Head};
 use conclave_input::time::DAY_MS;
-use conclave_proto::audit::{AuditCursor, TargetSettings};
-use conclave_proto::record::Backups;
+use conclave_proto::Feature;
+use conclave_proto::audit::AuditCursor;
 use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
-use conclave_seal::membership::LastRecovery;
 use conclave_store::{AuditStart, View, Write, public};
+use prost::Message;
 
 use crate::admin::procedure::AdminProcedure;
-use crate::audit::cursors::{cursor_record, target_settings};
+use crate::audit::archiver::prepare_adoption;
+use crate::audit::cursors::{LOG_RESOURCE, cursor_record};
+use crate::audit::limits::{backup_limit, find_full_segments, limit_to_cursors};
 use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::audit::signer::AuditSigner;
-use crate::config::audit::Audit;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 
 /// The leader reads every entry that it archives. 16 segments take a few seconds.
 const SEGMENTS_PER_CALL: usize = 16;
 const FORGOTTEN_TARGETS_MAX: usize = 16;
-pub(super) const RESOURCE: &str = "audit-log";
-
-/// The segments that may leave.
-pub(super) struct Removable {
-    /// The number and the first index of each segment that may become the oldest, in order.
-    pub(super) starts: Vec<(u64, u64)>,
-    /// Why later segments stay.
-    pub(super) limit: String,
-}
-
-impl Removable {
-    /// All full segments from `start` on.
-    pub(super) fn after(hosted: &HostedDomain, start: &AuditStart) -> Self {
-        let later = hosted.replica.audit_segments().into_iter().filter(|it| it.0 > start.segment);
-        let starts = later.map(|(number, entries)| (number, entries.start)).collect();
-        Self { starts, limit: "the newest segment is not full".to_owned() }
-    }
-
-    /// Keeps the entries that a shipping target lacks, unless the target is `forgotten`.
-    pub(super) fn limit_to_cursors(
-        &mut self,
-        hosted: &HostedDomain,
-        config: &Audit,
-        forgotten: &[String],
-    ) -> Result<(), RequestError> {
-        for cursor in hosted.shipping_cursors(config.target_names())? {
-            if !forgotten.contains(&cursor.target) {
-                let (end, reason) =
-                    shipping_limit(&cursor, &target_settings(config, &cursor.target));
-                self.limit_to(end, reason);
-            }
-        }
-        Ok(())
-    }
-
-    /// Keeps the entries from `end` on.
-    pub(super) fn limit_to(&mut self, end: u64, reason: String) {
-        let allowed = self.starts.partition_point(|(_, first)| *first <= end);
-        if allowed < self.starts.len() {
-            self.starts.truncate(allowed);
-            self.limit = reason;
-        }
-    }
-}
 
 /// Archives the next segments before `request.end`, and reports how far archiving may go.
 pub(crate) async fn archive_audit(
@@ -85,9 +44,12 @@ pub(crate) async fn archive_audit(
         return Err(invalid("give at most 16 targets, and a location of at most 2048 bytes"));
     }
     let hosted = procedure.hosted;
-    procedure.set_resources(&[RESOURCE]);
+    procedure.set_resources(&[LOG_RESOURCE]);
     let _lock = procedure.lock_and_refresh().await?;
     let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| cannot_archive(hosted))?;
+    if request.adopt_location {
+        return adopt_location(procedure).await;
+    }
     if request.export_checkpoint.is_empty() && !forget_targets.is_empty() {
         return forget_without_export(procedure, forget_targets).await;
     }
@@ -109,7 +71,7 @@ pub(crate) async fn archive_audit(
     removable.limit_to(request.end, String::new());
     let Some(&(segment, end)) = removable.starts.iter().take(SEGMENTS_PER_CALL).next_back() else {
         let parameters = [Step::Check.to_parameter()];
-        procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[RESOURCE]).await?;
+        procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[LOG_RESOURCE]).await?;
         return Ok(response);
     };
 
@@ -126,16 +88,53 @@ pub(crate) async fn archive_audit(
     let mut forgotten = Vec::new();
     for cursor in hosted.shipping_cursors([])? {
         if forget_targets.contains(&cursor.target) {
-            writes.push(Write::delete(cursor_record(&cursor.target)));
-            forgotten.push(cursor.target);
+            forgotten.push(cursor.target.clone());
+            writes.push(forget(hosted, cursor));
         }
     }
     parameters.extend((!forgotten.is_empty()).then(|| ("forgottenTargets", forgotten.join(","))));
     // Cursors and backups only move forward, so these records need no guards.
     let guards = [(AuditStart::RECORD, guard)].into();
-    procedure.commit_result(guards, writes, &parameters, &[RESOURCE]).await?;
+    procedure.commit_result(guards, writes, &parameters, &[LOG_RESOURCE]).await?;
     response.first = end;
     Ok(response)
+}
+
+/// Ends a target. The archive keeps its links, because only they lead a reader to its files.
+fn forget(hosted: &HostedDomain, mut cursor: AuditCursor) -> Write {
+    let record = cursor_record(&cursor.target);
+    match &mut cursor.archive {
+        Some(state) if Feature::ForgottenArchive.is_in(hosted.feature_level()) => {
+            state.is_forgotten = true;
+            Write::put(record, cursor.encode_to_vec())
+        }
+        _ => Write::delete(record),
+    }
+}
+
+/// Makes the leader's location the archive. The leader then writes what it lacks of the window.
+async fn adopt_location(
+    procedure: &AdminProcedure<'_>,
+) -> Result<ArchiveAuditResponse, RequestError> {
+    let hosted = procedure.hosted;
+    Feature::AuditArchive
+        .require(hosted.feature_level())
+        .map_err(|it| precondition(it.to_string()))?;
+    let identity = prepare_adoption(procedure.node, hosted).await?;
+    let (mut cursor, guards) = hosted.read_archive_cursor()?;
+    let location = procedure.node.archive.as_ref().map(|it| it.settings.to.to_string());
+    let parameters =
+        [("identity", hex::encode(&identity)), ("archive", location.unwrap_or_default())];
+    cursor.state.identity = identity;
+    let writes =
+        vec![Write::put(cursor_record(ARCHIVE_TARGET), cursor.to_record().encode_to_vec())];
+    procedure.commit_result(guards, writes, &parameters, &[LOG_RESOURCE]).await?;
+    let first = cursor.start.head.size;
+    Ok(ArchiveAuditResponse {
+        first,
+        removable_end: first,
+        limit: "no export was given".to_owned(),
+    })
 }
 
 /// The refusal of a node that lacks the time of a majority. A client also shows it as a warning on
@@ -167,7 +166,12 @@ async fn forget_without_export(
         cursors.map(|cursor| cursor.target).filter(|it| names.contains(it)).collect();
     let writes = known.iter().map(|name| Write::delete(cursor_record(name))).collect();
     procedure
-        .commit_result(Guards::new(), writes, &[("forgottenTargets", known.join(","))], &[RESOURCE])
+        .commit_result(
+            Guards::new(),
+            writes,
+            &[("forgottenTargets", known.join(","))],
+            &[LOG_RESOURCE],
+        )
         .await?;
     let first = procedure.hosted.audit_start()?.head.size;
     Ok(ArchiveAuditResponse {
@@ -198,11 +202,11 @@ async fn find_removable(
 ) -> Result<(Removable, u64), RequestError> {
     let (hosted, config) = (procedure.hosted, &procedure.node.config.audit);
     let export_size = check_export(hosted, request, start).await?;
-    let mut removable = Removable::after(hosted, start);
+    let mut removable = find_full_segments(hosted, start);
     removable.limit_to(export_size, format!("the export ends before entry {export_size}"));
 
     require_retired(procedure, &request.forget_targets)?;
-    removable.limit_to_cursors(hosted, config, &request.forget_targets)?;
+    limit_to_cursors(&mut removable, hosted, config, &request.forget_targets)?;
     let backups = hosted.public_record(&public::VERIFIED_BACKUPS)?.unwrap_or_default();
     if let Some((end, reason)) = backup_limit(&backups, hosted.roster()?.last_recovery()) {
         removable.limit_to(end, reason);
@@ -215,34 +219,6 @@ async fn find_removable(
         removable.limit_to(end - 1, reason);
     }
     Ok((removable, export_size))
-}
-
-/// The first entry that the backups keep on the nodes, and the reason. `None` for a domain without
-/// backups. The old group may have deleted the backups from before a recovery, so they do not count.
-pub(super) fn backup_limit(list: &Backups, recovery: LastRecovery) -> Option<(u64, String)> {
-    let own = list.backups.iter().filter(|backup| recovery.precedes(backup.log_index));
-    match own.map(|backup| backup.audit_size).max() {
-        Some(size) => Some((size, format!("the newest backup ends before entry {size}"))),
-        None if list.backups.is_empty() => None,
-        None => Some((0, "no backup was made since the last recovery; make a backup".to_owned())),
-    }
-}
-
-/// The first entry that a target keeps on the nodes, and the reason.
-fn shipping_limit(cursor: &AuditCursor, settings: &TargetSettings) -> (u64, String) {
-    let AuditCursor { target, next, .. } = cursor;
-    if settings.permits_archiving {
-        return (*next, format!("the target {target} has not acknowledged entry {next}"));
-    }
-    let reason = match settings.kind.is_empty() {
-        true => format!(
-            "the target {target} is not in the leader's configuration; if the target is retired, give `conclave audit archive` the flag --forget-target {target}"
-        ),
-        false => format!(
-            "syslog cannot confirm that the target {target} has stored the events; check with `conclave audit gaps`, and set permits_archiving = true for the target on every node"
-        ),
-    };
-    (0, reason)
 }
 
 /// Checks that the export belongs to this history, and begins early enough. Returns the size of the
@@ -308,50 +284,4 @@ async fn extend_head(
         }
     }
     Ok(head)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use conclave_proto::record::VerifiedBackup;
-
-    use super::*;
-    use crate::config::audit::Audit;
-
-    #[test]
-    fn only_a_backup_since_the_last_recovery_permits_archiving() {
-        let recovery = LastRecovery { time_ms: 1, log_index: 1_000 };
-        let end = |list: &Backups| backup_limit(list, recovery).map(|(end, _)| end);
-        let backup =
-            |log_index, audit_size| VerifiedBackup { log_index, audit_size, ..Default::default() };
-        let mut list = Backups::default();
-        assert_eq!(end(&list), None);
-        list.backups.push(backup(900, 800));
-        assert_eq!(end(&list), Some(0));
-        list.backups.push(backup(1_005, 70));
-        assert_eq!(end(&list), Some(70));
-    }
-
-    #[test]
-    fn a_syslog_cursor_permits_archiving_only_by_choice() {
-        let targets = r#"
-            files = [{ name = "disk", dir = "events" }]
-            syslog = [
-                { name = "plain", address = "siem:6514", ca = "ca.pem" },
-                { name = "chosen", address = "siem:6514", ca = "ca.pem", permits_archiving = true },
-            ]
-        "#;
-        let config = Audit::from_toml(targets, Path::new("/")).unwrap();
-        for (target, expected_end, advice) in [
-            ("disk", 70, "has not acknowledged entry 70"),
-            ("chosen", 70, "has not acknowledged entry 70"),
-            ("plain", 0, "set permits_archiving = true"),
-            ("removed", 0, "--forget-target removed"),
-        ] {
-            let cursor = AuditCursor { target: target.into(), next: 70, ..Default::default() };
-            let (end, reason) = shipping_limit(&cursor, &target_settings(&config, target));
-            assert!(end == expected_end && reason.contains(advice), "{end}: {reason}");
-        }
-    }
 }

@@ -1,7 +1,8 @@
 //! The replicated *cursors* of the audit log: the start of the history that the nodes keep, and the
 //! position up to which each shipping target has acknowledged the log.
 
-use conclave_api::error::RequestError;
+use conclave_api::error::{RequestError, internal};
+use conclave_archive::keep::Cursor;
 use conclave_audit::archive::ARCHIVE_TARGET;
 use conclave_crypto::sha256;
 use conclave_proto::audit::{AuditCursor, TargetSettings};
@@ -9,6 +10,10 @@ use conclave_store::{AuditStart, Kind, RecordId, View, public};
 
 use crate::config::audit::{Audit, Destination};
 use crate::hosted::HostedDomain;
+use crate::hosted::records::Guards;
+
+/// The resource in the entries of ArchiveAudit.
+pub(super) const LOG_RESOURCE: &str = "audit-log";
 
 /// The record with the cursor of a shipping target.
 pub(crate) fn cursor_record(target: &str) -> RecordId {
@@ -43,6 +48,17 @@ impl HostedDomain {
         Ok(self.replica.view().audit_start()?)
     }
 
+    /// The archive's cursor as applied here, with the guards for a change of it.
+    pub(super) fn read_archive_cursor(&self) -> Result<(Cursor, Guards), RequestError> {
+        let id = cursor_record(ARCHIVE_TARGET);
+        let view = self.replica.view();
+        let cursor =
+            Cursor::parse(read_cursor(&view, &id)?.unwrap_or_default(), view.audit_start()?);
+        let cursor =
+            cursor.ok_or_else(|| internal("the cursor of the audit archive is unreadable"))?;
+        Ok((cursor, [id, AuditStart::RECORD].map(|id| (id, view.guard(&id))).into()))
+    }
+
     /// The cursors of the targets that have ever acknowledged an entry, as applied here. A target
     /// of `configured` without a record gets a cursor at the start of the kept history.
     pub(crate) fn shipping_cursors<'a>(
@@ -55,6 +71,9 @@ impl HostedDomain {
         for record in view.list(Kind::AuditCursors, Some(&AuditStart::RECORD), usize::MAX) {
             cursors.extend(read_cursor(&view, &record)?);
         }
+        let configured = Vec::from_iter(configured);
+        let is_forgotten = |it: &AuditCursor| it.archive.as_ref().is_some_and(|it| it.is_forgotten);
+        cursors.retain(|it| !is_forgotten(it) || configured.contains(&it.target.as_str()));
         for target in configured {
             if cursors.iter().all(|cursor| cursor.target != *target) {
                 cursors.push(AuditCursor { target: target.to_owned(), next, ..Default::default() });

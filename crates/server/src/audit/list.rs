@@ -3,10 +3,11 @@
 //! The index names the blocks that may contain a match. Every entry of a listing comes from the
 //! verified log. A further account gets its [`AccountView`] of each entry.
 
+use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
-use conclave_api::error::{RequestError, invalid, unavailable};
+use conclave_api::error::{RequestError, invalid};
 use conclave_audit::accounts::{self, AccountView};
 use conclave_audit::packed::{is_packed, unpack};
 use conclave_kms::audit_filter::Filter;
@@ -14,20 +15,17 @@ use conclave_proto::audit::ChainEntry;
 use conclave_proto::v1::{AuditRange, ListAuditProgress, ListAuditResponse};
 use tokio::sync::mpsc;
 
+use crate::archive_location::ArchiveLocation;
+use crate::audit::archive_list::ArchiveListing;
 use crate::audit::read::decrypt_entry;
-use crate::audit::reader::AuditRead;
+use crate::audit::reader::{AuditRead, ListSender};
 use crate::execute::accounts::{find_further_account, has_further_accounts};
-
-/// The time between two progress reports. A report also keeps the client's timeout from ending a
-/// long search without results.
-const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-
-type Sender = mpsc::Sender<Result<ListAuditResponse, RequestError>>;
 
 pub(crate) async fn stream_list(
     read: &AuditRead,
     mut filter: Filter,
-    send: &Sender,
+    archive: Option<&Arc<ArchiveLocation>>,
+    send: &mpsc::Sender<Result<ListAuditResponse, RequestError>>,
 ) -> Result<(), RequestError> {
     let hosted = &read.hosted;
     let first_account = hosted.info().map(|info| info.account.clone()).unwrap_or_default();
@@ -45,40 +43,76 @@ pub(crate) async fn stream_list(
     let filter = &filter;
     let size = hosted.replica.view().state().head().size;
     let _position = hosted.replica.begin_audit_read(filter.first);
-    let first = filter.first.max(hosted.audit_start()?.head.size).min(size);
-    let (mut rest, mut left) = (first..size, filter.limit);
-    let mut reported = Instant::now();
+    let find_first_kept =
+        || Ok::<_, RequestError>(filter.first.max(hosted.audit_start()?.head.size).min(size));
+    let mut kept = find_first_kept()?;
+    let archive = archive.zip(view.as_ref()).filter(|_| filter.wants_archive);
+    let first = if archive.is_some() { filter.first.min(size) } else { kept };
+    let remaining = size - first;
+    let archive = archive.map(|(location, view)| ArchiveListing {
+        read,
+        location,
+        query: &filter.query,
+        view,
+        newest_first: filter.newest_first,
+        remaining,
+    });
+    let send = &mut ListSender::new(send, filter);
     let searched = Some(AuditRange { first, end: size });
-    report_progress(filter, ListAuditProgress { remaining: size - first, searched }, send).await?;
-    while !rest.is_empty() {
+    send.report(ListAuditProgress { remaining, searched }, Vec::new()).await?;
+
+    let mut archived = first..kept;
+    if let Some(archive) = archive.as_ref().filter(|_| !filter.newest_first) {
+        // The nodes go on trimming meanwhile.
+        while !archived.is_empty() && !send.is_full() {
+            archive.send(archived, send).await?;
+            archived = kept..find_first_kept()?;
+            kept = archived.end;
+        }
+    }
+    send_kept(read, filter, view.as_ref(), kept..size, remaining, send).await?;
+    match archive {
+        Some(archive) if !archived.is_empty() && !send.is_full() => {
+            archive.send(archived, send).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Searches `entries` on this node's disk. `all` is the number of entries in the whole search.
+async fn send_kept(
+    read: &AuditRead,
+    filter: &Filter,
+    view: Option<&AccountView>,
+    entries: Range<u64>,
+    all: u64,
+    send: &mut ListSender<'_>,
+) -> Result<(), RequestError> {
+    let mut rest = entries.clone();
+    while !rest.is_empty() && !send.is_full() {
         let candidates = read.candidates(&filter.query, rest, filter.newest_first).await?;
         rest = candidates.rest;
         for range in candidates.ranges {
-            let mut entries = read.page(range.start, range.end).await?;
-            hosted.scanned_entries.fetch_add(entries.len() as u64, Ordering::Relaxed);
+            let mut page = read.page(range.start, range.end).await?;
+            read.hosted.scanned_entries.fetch_add(page.len() as u64, Ordering::Relaxed);
             if filter.newest_first {
-                entries.reverse();
+                page.reverse();
             }
-            for chain_entry in &entries {
-                let Some(found) = select(read, filter, view.as_ref(), chain_entry)? else {
-                    continue;
-                };
-                send_response(send, found).await?;
-                left -= 1;
-                if left == 0 {
+            for chain_entry in &page {
+                let Some(found) = select(read, filter, view, chain_entry)? else { continue };
+                send.send_entry(found).await?;
+                if send.is_full() {
                     return Ok(());
                 }
             }
-            if reported.elapsed() >= REPORT_INTERVAL {
-                reported = Instant::now();
-                let remaining = match (&view, filter.newest_first) {
+            if send.is_report_due() {
+                let remaining = match (view, filter.newest_first) {
                     // The place of a block would show where another account has a filter's term.
-                    (Some(_), _) => size - first,
-                    (None, true) => range.start - first,
-                    (None, false) => size - range.end,
+                    (Some(_), _) => all,
+                    (None, true) => range.start - entries.start,
+                    (None, false) => entries.end - range.end,
                 };
-                report_progress(filter, ListAuditProgress { remaining, searched: None }, send)
-                    .await?;
+                send.report(ListAuditProgress { remaining, searched: None }, Vec::new()).await?;
             }
         }
     }
@@ -113,6 +147,7 @@ fn select(
         position,
         entry: Some(entry),
         progress: None,
+        unread: Vec::new(),
         hash: chain_entry.hash.to_vec(),
     }))
 }
@@ -130,20 +165,4 @@ fn may_concern(read: &AuditRead, chain_entry: &ChainEntry, account: &str) -> boo
     };
     let encoded = unpacked.as_deref().unwrap_or(opening.expose());
     accounts::may_concern(encoded, account)
-}
-
-async fn report_progress(
-    filter: &Filter,
-    progress: ListAuditProgress,
-    send: &Sender,
-) -> Result<(), RequestError> {
-    if !filter.wants_progress {
-        return Ok(());
-    }
-    let progress = Some(progress);
-    send_response(send, ListAuditResponse { progress, ..Default::default() }).await
-}
-
-async fn send_response(send: &Sender, response: ListAuditResponse) -> Result<(), RequestError> {
-    send.send(Ok(response)).await.map_err(|_| unavailable("the reader has disconnected"))
 }

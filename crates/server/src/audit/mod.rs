@@ -2,10 +2,13 @@
 //! `execute` writes the entries.
 
 pub(crate) mod archive;
+mod archive_files;
+mod archive_list;
 pub(crate) mod archiver;
 pub(crate) mod cursors;
 pub(crate) mod export;
 pub(crate) mod index;
+mod limits;
 pub(crate) mod list;
 pub(crate) mod read;
 pub(crate) mod reader;

@@ -2,13 +2,17 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_audit::index::{Candidates, Query};
 use conclave_crypto::with_wiped_stack;
+use conclave_kms::audit_filter::Filter;
 use conclave_kms::{Caller, Request as KmsRequest};
 use conclave_proto::audit::ChainEntry;
+use conclave_proto::v1::{ListAuditProgress, ListAuditResponse, UnreadEntries};
 use conclave_store::Revision;
+use tokio::sync::mpsc;
 
 use crate::audit::index::host::IndexHost;
 use crate::audit::read::read_chain_entries;
@@ -17,6 +21,10 @@ use crate::hosted::HostedDomain;
 
 /// The number of chain entries per disk read.
 pub(crate) const PAGE_ENTRIES: u64 = 256;
+
+/// The time between two progress reports. A report also keeps the client's timeout from ending a
+/// long search without results.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reads from the disk. A read may load a whole segment file.
 pub(crate) static DISK_READS: PrincipalQueues =
@@ -59,5 +67,60 @@ impl AuditRead {
         };
         let candidates = tokio::task::spawn_blocking(look_up).await;
         candidates.map_err(|_| unavailable("reading the audit index ended unexpectedly"))
+    }
+}
+
+/// The responses of a listing, up to its limit.
+pub(super) struct ListSender<'a> {
+    send: &'a mpsc::Sender<Result<ListAuditResponse, RequestError>>,
+    wants_progress: bool,
+    entries_left: u64,
+    reported: Instant,
+}
+
+impl<'a> ListSender<'a> {
+    pub(super) fn new(
+        send: &'a mpsc::Sender<Result<ListAuditResponse, RequestError>>,
+        filter: &Filter,
+    ) -> Self {
+        let Filter { wants_progress, limit, .. } = *filter;
+        Self { send, wants_progress, entries_left: limit, reported: Instant::now() }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.entries_left == 0
+    }
+
+    pub(super) fn is_report_due(&self) -> bool {
+        self.reported.elapsed() >= REPORT_INTERVAL
+    }
+
+    pub(super) async fn send_entry(
+        &mut self,
+        found: ListAuditResponse,
+    ) -> Result<(), RequestError> {
+        self.entries_left -= 1;
+        self.send_response(found).await
+    }
+
+    pub(super) async fn report(
+        &mut self,
+        progress: ListAuditProgress,
+        unread: Vec<UnreadEntries>,
+    ) -> Result<(), RequestError> {
+        self.reported = Instant::now();
+        if !self.wants_progress {
+            return Ok(());
+        }
+        self.send_response(ListAuditResponse {
+            progress: Some(progress),
+            unread,
+            ..Default::default()
+        })
+        .await
+    }
+
+    async fn send_response(&self, response: ListAuditResponse) -> Result<(), RequestError> {
+        self.send.send(Ok(response)).await.map_err(|_| unavailable("the reader has disconnected"))
     }
 }

@@ -13,6 +13,7 @@ use conclave_backup::{BackupError, Location, Repository, identity_object};
 use conclave_kms::journal::{JournalMode, read_settings};
 use conclave_proto::record::{Backups, JournalRepository, VerifiedBackup};
 use conclave_store::{ReadError, View, Write, public};
+use parking_lot::Mutex;
 use prost::Message;
 use tracing::info;
 
@@ -28,6 +29,8 @@ pub(super) struct RepositoryAccess<'a> {
     pub(super) location: &'a Location,
     /// An identity whose commit has failed. The next attempt reuses it, and so leaves no litter.
     unrecorded_id: Option<Vec<u8>>,
+    /// Kept for its connections and credentials. A directory is opened anew, because a mount can change.
+    bucket: Mutex<Option<Repository>>,
 }
 
 /// Why a node cannot work with its repository.
@@ -68,7 +71,7 @@ enum Requirement {
 
 impl<'a> RepositoryAccess<'a> {
     pub(super) fn new(hosted: &'a HostedDomain, location: &'a Location) -> Self {
-        Self { hosted, location, unrecorded_id: None }
+        Self { hosted, location, unrecorded_id: None, bucket: Mutex::default() }
     }
 
     /// The location as the records name it. A directory has the name of its node.
@@ -79,21 +82,19 @@ impl<'a> RepositoryAccess<'a> {
         }
     }
 
-    /// Opens the repository for writing, and adopts it if the records allow that. `bucket` is the
-    /// result of an earlier call, whose connections the caller wants to reuse.
-    pub(super) async fn open(
-        &mut self,
-        mut bucket: Option<Repository>,
-    ) -> Result<Repository, AccessError> {
+    /// Makes the next call load the trusted certificates again, which may be the cause of a failure.
+    pub(super) fn close(&self) {
+        self.bucket.lock().take();
+    }
+
+    /// Opens the repository for writing, and adopts it if the records allow that.
+    pub(super) async fn open(&mut self) -> Result<Repository, AccessError> {
         loop {
             let (requirement, guards) = self.read_requirement()?;
             if requirement == Requirement::Adoption && !is_open_leader(self.hosted) {
                 return Err(AccessError::AwaitsAdoption);
             }
-            let repository = match bucket.take() {
-                Some(bucket) => bucket,
-                None => self.connect(&requirement).await?,
-            };
+            let repository = self.connect(&requirement).await?;
             self.check(&repository, &requirement).await?;
             if requirement.is_settled() {
                 self.unrecorded_id = None;
@@ -138,13 +139,32 @@ impl<'a> RepositoryAccess<'a> {
 
     /// Creates a missing directory only if an empty one would do.
     async fn connect(&self, requirement: &Requirement) -> Result<Repository, AccessError> {
-        match self.refusal(requirement) {
-            Some(refusal) => Repository::connect(self.location).await?.ok_or(refusal),
-            None => Ok(Repository::connect_or_create(self.location).await?),
+        if let Some(bucket) = self.bucket.lock().clone() {
+            return Ok(bucket);
         }
+        let repository = match self.refusal(requirement) {
+            Some(refusal) => Repository::connect(self.location).await?.ok_or(refusal)?,
+            None => Repository::connect_or_create(self.location).await?,
+        };
+        if let Location::S3 { .. } = self.location {
+            *self.bucket.lock() = Some(repository.clone());
+        }
+        Ok(repository)
     }
 
     async fn check(
+        &self,
+        repository: &Repository,
+        requirement: &Requirement,
+    ) -> Result<(), AccessError> {
+        let checked = self.compare(repository, requirement).await;
+        if let Err(AccessError::Repository(_)) = checked {
+            self.close();
+        }
+        checked
+    }
+
+    async fn compare(
         &self,
         repository: &Repository,
         requirement: &Requirement,
@@ -184,7 +204,7 @@ impl<'a> RepositoryAccess<'a> {
     async fn adopt(&mut self, repository: &Repository, guards: Guards) -> Result<(), AccessError> {
         let id = match self.unrecorded_id.clone() {
             Some(id) if repository.has_identity(&id).await? => id,
-            _ => repository.add_identity().await?,
+            _ => repository.add_identity().await.inspect_err(|_| self.close())?,
         };
         self.unrecorded_id = Some(id.clone());
         let location = self.label();

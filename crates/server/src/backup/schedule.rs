@@ -166,7 +166,9 @@ impl BackupJob<'_> {
         let hosted = &self.host.hosted;
         let location = &self.schedule.to;
         let previous = self.newest.take();
-        let repository = self.access.open(None).await?;
+        // A backup is rare, and finds a changed CA bundle in this way.
+        self.access.close();
+        let repository = self.access.open().await?;
         let catalog = repository.catalog().await.unwrap_or_default();
         let scheduled =
             self.find_newest(&catalog, |it| !it.heals).map(|it| KnownBackup::new(it, previous));

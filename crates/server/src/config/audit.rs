@@ -29,6 +29,7 @@ pub(super) struct RawAudit {
     fetch_kib_per_second: Option<u64>,
     archive_to: Option<String>,
     local_gib: Option<f64>,
+    archive_expires_days: Option<u64>,
     #[serde(default)]
     files: Vec<RawFiles>,
     #[serde(default)]
@@ -192,9 +193,12 @@ impl Audit {
         let (key, default) = ("audit.fetch_kib_per_second", FETCH_BYTES_PER_SECOND >> 10);
         let fetch_bytes_per_second =
             check_range(key, raw.fetch_kib_per_second, default, 16, 1 << 24)? << 10;
-        let archive = ArchiveSettings::check(raw.archive_to, raw.local_gib, |path| {
-            outside_data_dir(audit_archive::KEY, path)
-        })?;
+        let archive = ArchiveSettings::check(
+            raw.archive_to,
+            raw.local_gib,
+            raw.archive_expires_days,
+            |path| outside_data_dir(audit_archive::KEY, path),
+        )?;
         let blocks = |it: &ShippingTarget| matches!(&it.destination, Destination::Syslog(syslog) if !syslog.permits_archiving);
         if let Some(archive) = archive.as_ref().filter(|_| targets.iter().any(blocks)) {
             return Err(archive.refusal("needs permits_archiving = true in each syslog target, or no entry could ever leave the nodes"));

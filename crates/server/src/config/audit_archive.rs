@@ -1,14 +1,15 @@
-//! `archive_to` and `local_gib` in `[audit]`: where the log archives itself, and what the nodes keep.
+//! The archive's settings in `[audit]`: where the log archives itself, and what the nodes keep.
 
 use std::path::PathBuf;
 
 use conclave_backup::Location;
 
 use crate::config::backup::BackupSchedule;
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, check_range};
 use crate::config::real_path;
 
 pub(super) const KEY: &str = "audit.archive_to";
+const EXPIRY_KEY: &str = "audit.archive_expires_days";
 const LOCAL_GIB_DEFAULT: f64 = 50.0;
 
 /// The settings of the audit archive.
@@ -18,6 +19,8 @@ pub struct ArchiveSettings {
     pub to: Location,
     /// The size of the audit log from which the leader trims it.
     pub window_bytes: u64,
+    /// The age at which a rule of the operators removes a file of entries, if they have stated it.
+    pub expires_days: Option<u32>,
 }
 
 impl ArchiveSettings {
@@ -25,6 +28,7 @@ impl ArchiveSettings {
     pub(super) fn check(
         to: Option<String>,
         local_gib: Option<f64>,
+        expires_days: Option<u64>,
         resolve: impl FnOnce(PathBuf) -> Result<PathBuf, ConfigError>,
     ) -> Result<Option<Self>, ConfigError> {
         let gib = local_gib.unwrap_or(LOCAL_GIB_DEFAULT);
@@ -33,7 +37,17 @@ impl ArchiveSettings {
             value: gib.to_string(),
             expected,
         };
+        let check_days = |days| check_range(EXPIRY_KEY, Some(days), 0, 1, 36_500);
+        let expires_days = expires_days.map(check_days).transpose()?.map(|days| days as u32);
         let Some(value) = to else {
+            if let Some(days) = expires_days {
+                let expected = "needs audit.archive_to";
+                return Err(ConfigError::Value {
+                    key: EXPIRY_KEY,
+                    value: days.to_string(),
+                    expected,
+                });
+            }
             return local_gib.map_or(Ok(None), |_| {
                 Err(bad_window(
                     "needs audit.archive_to, because no entry leaves the nodes without an archive",
@@ -54,7 +68,7 @@ impl ArchiveSettings {
                 return Err(ConfigError::Value { key: KEY, value, expected });
             }
         };
-        Ok(Some(Self { to, window_bytes: (gib * f64::from(1 << 30)) as u64 }))
+        Ok(Some(Self { to, window_bytes: (gib * f64::from(1 << 30)) as u64, expires_days }))
     }
 
     /// Whoever may read the backups must not get plaintext with them.

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
 use conclave_api::error::{RequestError, unavailable};
+use conclave_audit::archive::ARCHIVE_TARGET;
 use conclave_crypto::SystemEntropy;
 use conclave_kms::{Computation, Request};
 use tokio::runtime::{Builder, Runtime};
@@ -46,13 +47,31 @@ static KEY_USE: LazyLock<ComputePool> = LazyLock::new(|| {
 static ARCHIVING: LazyLock<ComputePool> = LazyLock::new(|| {
     ComputePool::new("archiver", 2, PrincipalQueues::new("files of the audit archive", 2, 16), 5)
 });
+/// The searches of further accounts have their own thread, so that they cannot hold the archive up.
+static ARCHIVE_SEARCH: LazyLock<ComputePool> = LazyLock::new(|| {
+    let queues = PrincipalQueues::new("archived files to search", 1, 4_096);
+    ComputePool::new("archive-search", 1, queues, 10)
+});
+
+/// For whom the node computes on files of the audit archive.
+#[derive(Clone, Copy)]
+pub(crate) enum ArchiveUser {
+    /// The leader's writes and trims.
+    Archivist,
+    /// The search of a further account.
+    Account,
+}
 
 /// Compresses or verifies a file of the audit archive.
 pub(crate) async fn archive_in_pool<T: Send + 'static>(
-    holder: QuotaHolder<'_>,
+    user: ArchiveUser,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, RequestError> {
-    ARCHIVING.run(holder, work).await
+    let pool = match user {
+        ArchiveUser::Archivist => &ARCHIVING,
+        ArchiveUser::Account => &ARCHIVE_SEARCH,
+    };
+    pool.run(QuotaHolder::alone(ARCHIVE_TARGET), work).await
 }
 
 /// Runs the slow preparation of a request, such as generating a key pair.

@@ -63,6 +63,7 @@ use self::membership_state::MembershipState;
 use self::refusal_log::RefusalLog;
 use self::start_error::StartError;
 use self::throttle::Throttles;
+use crate::archive_location::ArchiveLocation;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::data_dir::domain::DomainDir;
@@ -119,6 +120,8 @@ pub(crate) struct Node {
     pub(crate) findings: Findings,
     pub(crate) tasks: Tasks,
     pub(crate) links: LinkTable,
+    /// `None` without `audit.archive_to`.
+    pub(crate) archive: Option<Arc<ArchiveLocation>>,
     pub(crate) status_cache: StatusCache,
     /// The start of the newest shared read barrier, and whether the barrier has succeeded.
     pub(crate) last_refresh: tokio::sync::Mutex<Option<(Instant, bool)>>,
@@ -178,6 +181,8 @@ impl Node {
         };
         let limits = config.limits;
         let credentials = Arc::new(Credentials::new(name.clone()));
+        let archive = config.audit.archive.clone();
+        let archive = archive.map(|it| Arc::new(ArchiveLocation::new(it, name.clone())));
         let node = Arc::new(Self {
             commit,
             dialer: Dialer::new(
@@ -201,6 +206,7 @@ impl Node {
             cause_log: CauseLog::default(),
             gate: RequestGate::default(),
             links: LinkTable::default(),
+            archive,
             throttles: Throttles::new(&limits),
             membership: MembershipState::default(),
             status_cache: StatusCache::default(),

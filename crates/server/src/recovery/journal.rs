@@ -2,8 +2,8 @@
 
 use conclave_backup::Repository;
 use conclave_history::{
-    ImportPlan, JournalOptions, PlanError, Query, Revival, Selection, find_kept_end, plan_import,
-    plan_restore,
+    ImportPlan, JournalOptions, PlanError, Query, RepositoryFiles, Revival, Selection, Source,
+    find_kept_end, plan_import, plan_restore,
 };
 use zeroize::Zeroizing;
 
@@ -48,11 +48,23 @@ pub async fn read_keys_to_import(
     };
     let mut found = repositories.read(&query).await;
     found.unread_location = repositories.find_unread_location(live.records).await?;
-    let Some(selection) = selection else {
-        return Ok(repositories.plan(found, |found| plan_import(live, found, shares)).await?);
+    let mut plan = match selection {
+        Some(selection) => plan_revival(live, &found, repository, shares, selection).await?,
+        None => repositories.plan(&mut found, |found| plan_import(live, found, shares)).await?,
     };
+    repositories.note_hidden(&found, &mut plan.summary);
+    Ok(plan)
+}
+
+async fn plan_revival(
+    live: Source<'_>,
+    found: &RepositoryFiles,
+    repository: &Repository,
+    shares: &[Zeroizing<String>],
+    selection: &Selection,
+) -> Result<ImportPlan, RecoverError> {
     let keyring = live.keyring()?;
-    let mut revival = Revival::new(live, &keyring, &found, shares, selection)?;
+    let mut revival = Revival::new(live, &keyring, found, shares, selection)?;
     while let Some(backup) = revival.next_backup() {
         let records = read_snapshot(repository, backup.manifest(), true).await;
         revival.add_backup(backup, records.as_ref().map_err(ToString::to_string));
@@ -78,8 +90,9 @@ pub(super) async fn collect_saved_keys(
     };
     let kept_source = kept.as_ref().map(OpenedSource::as_source);
     let plan =
-        repositories.plan(found, |it| plan_restore(source, kept_source, it, shares, options));
+        repositories.plan(&mut found, |it| plan_restore(source, kept_source, it, shares, options));
     let mut plan = plan.await?;
+    repositories.note_hidden(&found, &mut plan.summary);
     if let Some(staged) = &mut plan.staged {
         staged.format = FORMAT;
     }

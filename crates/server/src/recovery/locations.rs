@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_backup::{BackupError, Journal, JournalCoverage, Location, Manifest, Repository};
-use conclave_history::{JournalHome, PlanError, Query, RepositoryFiles, Snapshot};
+use conclave_history::{JournalHome, JournalSummary, PlanError, Query, RepositoryFiles, Snapshot};
 use conclave_replica::recovery::{Source, read_keeping};
 use conclave_seal::DomainId;
 use conclave_store::{MemoryStore, ReadError};
@@ -55,6 +55,7 @@ impl ConfiguredRepository {
 
 async fn connect(location: &Location, domain: DomainId) -> Result<Option<Repository>, BackupError> {
     let Some(repository) = Repository::connect(location).await? else { return Ok(None) };
+    let repository = repository.reveal().await;
     let has_backup = repository.newest_backup(domain, |_| true).await?.is_some();
     Ok(has_backup.then_some(repository))
 }
@@ -74,22 +75,35 @@ impl Repositories<'_> {
                 Err(error) => found.failure = Some(error.to_string()),
             }
         }
-        found.journal = self.read_journal(query.signer, &query.known, &mut found.failure).await;
+        let journal = self.read_journal(query.signer, &query.known, &mut found.failure).await;
+        found.set_journal(journal, query);
         if let Some(confirmed) = &query.confirmed {
-            found.unconfirmed =
-                self.read_journal(query.signer, confirmed, &mut found.failure).await.objects;
+            let Journal { mut objects, hidden, .. } =
+                self.read_journal(query.signer, confirmed, &mut found.failure).await;
+            objects.retain(|object| !hidden.contains_key(&object.name));
+            found.unconfirmed = objects;
         }
         found
+    }
+
+    /// Adds what the reads so far have found behind delete markers, or could not see there.
+    pub(super) fn note_hidden(&self, found: &RepositoryFiles, summary: &mut JournalSummary) {
+        for repository in self.0 {
+            summary.hidden.extend(repository.hidden_objects(&found.journal));
+            summary.unseen.extend(repository.describe_unseen());
+        }
+        summary.hidden.sort_unstable();
+        summary.hidden.dedup();
     }
 
     /// Calls `plan` until it has all the snapshots that it needs.
     pub(super) async fn plan<Plan>(
         &self,
-        mut found: RepositoryFiles,
+        found: &mut RepositoryFiles,
         plan: impl Fn(&RepositoryFiles) -> Result<Plan, PlanError>,
     ) -> Result<Plan, PlanError> {
         loop {
-            let need = match plan(&found) {
+            let need = match plan(found) {
                 Err(PlanError::Needs(need)) => need,
                 planned => return planned,
             };

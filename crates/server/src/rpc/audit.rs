@@ -124,7 +124,10 @@ impl Audit for AuditApi {
     ) -> Result<Response<Self::ListStream>, Status> {
         let filter = Filter::parse(request.get_ref()).map_err(|error| invalid(error.0))?;
         let read = self.authorize_read(&request, false, 0, filter.parameters()).await?;
-        Ok(read.respond(|read, send| async move { stream_list(&read, filter, &send).await }))
+        let archive = self.0.archive.clone();
+        Ok(read.respond(|read, send| async move {
+            stream_list(&read, filter, archive.as_ref(), &send).await
+        }))
     }
 
     async fn export(

@@ -1,10 +1,11 @@
 //! The objects of the store, and its answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// A small page, so that clients must follow continuation tokens.
 const KEYS_PER_PAGE: usize = 3;
+const VERSION_IDS: [&str; 4] = ["0", "1", "2", "3"];
 
 /// A rule of a test. `Some` replaces the store's response.
 type Rule = Box<dyn FnMut(&Request) -> Option<Response> + Send>;
@@ -15,6 +16,10 @@ type Rule = Box<dyn FnMut(&Request) -> Option<Response> + Send>;
 pub struct Bucket {
     /// The current objects, by key.
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// The versions behind each delete marker, oldest first, by key. Only with Object Lock.
+    pub hidden: BTreeMap<String, Vec<Vec<u8>>>,
+    /// The keys of the current objects in the storage class GLACIER.
+    pub cold: BTreeSet<String>,
     /// The time of each upload, by key. An object without a time is years old.
     pub upload_times: BTreeMap<String, String>,
     /// New uploads get no time, and so look years old.
@@ -93,6 +98,13 @@ impl Bucket {
         self.objects.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
     }
 
+    /// Deletes an object as a client does. Returns whether there was one.
+    pub fn delete(&mut self, key: &str) -> bool {
+        let Some(content) = self.objects.remove(key) else { return false };
+        self.hidden.extend(self.has_object_lock.then(|| (key.to_owned(), vec![content])));
+        true
+    }
+
     pub(crate) fn answer(&mut self, request: &Request) -> Response {
         if let Some(response) = self.rule.as_mut().and_then(|rule| rule(request)) {
             return response;
@@ -134,11 +146,12 @@ impl Bucket {
                 self.uploads.remove(key);
                 Response::new(204, "")
             }
-            "DELETE" => match self.objects.remove(key) {
-                Some(_) => Response::new(204, ""),
-                None => Response::error(404, "NoSuchKey"),
+            "DELETE" => match self.delete(key) {
+                true => Response::new(204, ""),
+                false => Response::error(404, "NoSuchKey"),
             },
             "GET" if query.contains_key("list-type") => self.list(request),
+            "GET" if query.contains_key("versions") => self.list_versions(request),
             "GET" | "HEAD" => self.read(request),
             _ => Response::error(501, "NotImplemented"),
         }
@@ -152,13 +165,25 @@ impl Bucket {
         if !self.has_slow_clock {
             self.upload_times.insert(key.to_owned(), time);
         }
+        self.hidden.remove(key);
+        self.cold.remove(key);
         self.objects.insert(key.to_owned(), content);
     }
 
     fn read(&self, request: &Request) -> Response {
-        let Some(object) = self.objects.get(&request.key) else {
-            return Response::error(404, "NoSuchKey");
+        let Request { method, key, query, .. } = request;
+        let object = match query.get("versionId").and_then(|id| id.parse().ok()) {
+            Some(age) => self.hidden.get(key).and_then(|all| all.iter().rev().nth(age)),
+            None => self.objects.get(key),
         };
+        let Some(object) = object else {
+            let is_marked = self.hidden.contains_key(key).to_string();
+            return Response::error(404, "NoSuchKey")
+                .with_header("x-amz-delete-marker", &is_marked);
+        };
+        if method == "GET" && self.cold.contains(key) {
+            return Response::error(403, "InvalidObjectState");
+        }
         let range = request.headers.get("range");
         let range = range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
         let Some((Ok(first), Ok(last))) = range.map(|it| (it.0.parse::<usize>(), it.1.parse()))
@@ -176,7 +201,6 @@ impl Bucket {
         let start = request.query.get("continuation-token");
         let mut keys = self.keys(prefix);
         keys.retain(|key| start.is_none_or(|start| token(key) >= *start));
-        let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
         let mut rows = String::new();
         for key in keys.iter().take(KEYS_PER_PAGE) {
             rows += &match key[prefix.len()..].split_once('/') {
@@ -185,10 +209,11 @@ impl Bucket {
                     format!("<CommonPrefixes><Prefix>{folder}</Prefix></CommonPrefixes>")
                 }
                 None => format!(
-                    "<Contents><Key>{}</Key><Size>{}</Size>\
+                    "<Contents><Key>{}</Key><Size>{}</Size><StorageClass>{}</StorageClass>\
                      <LastModified>{}</LastModified></Contents>",
                     escape(key),
                     self.objects[key].len(),
+                    if self.cold.contains(key) { "GLACIER" } else { "STANDARD" },
                     self.upload_times.get(key).map_or("2020-01-01T00:00:00.000Z", String::as_str)
                 ),
             };
@@ -198,4 +223,47 @@ impl Bucket {
         }
         Response::new(200, format!("<ListBucketResult>{rows}</ListBucketResult>"))
     }
+
+    /// Leaves out the current versions. A page may end between a marker and its version.
+    fn list_versions(&self, request: &Request) -> Response {
+        if !self.has_object_lock {
+            return Response::error(501, "NotImplemented");
+        }
+        let prefix = request.target();
+        let marker = |name| request.query.get(name).map_or("", String::as_str);
+        let after = (marker("key-marker"), marker("version-id-marker"));
+        let mut versions = Vec::new();
+        for (key, all) in self.hidden.iter().filter(|(key, _)| key.starts_with(prefix)) {
+            // The ids sort from the marker to the oldest version.
+            let ids = ["-"].into_iter().chain(VERSION_IDS.into_iter().take(all.len()));
+            versions.extend(ids.map(|id| (key.as_str(), id)).filter(|version| *version > after));
+        }
+        let mut rows = String::new();
+        for (key, id) in versions.iter().take(KEYS_PER_PAGE) {
+            let fields = format!("<Key>{}</Key><VersionId>{id}</VersionId>", escape(key));
+            rows += &match (key[prefix.len()..].split_once('/'), *id) {
+                (Some((folder, _)), _) => {
+                    let folder = escape(&format!("{prefix}{folder}/"));
+                    format!("<CommonPrefixes><Prefix>{folder}</Prefix></CommonPrefixes>")
+                }
+                (None, "-") => {
+                    format!("<DeleteMarker>{fields}<IsLatest>true</IsLatest></DeleteMarker>")
+                }
+                (None, _) => format!("<Version>{fields}<IsLatest>false</IsLatest></Version>"),
+            };
+        }
+        if versions.len() > KEYS_PER_PAGE {
+            let (key, id) = versions[KEYS_PER_PAGE - 1];
+            rows += &format!(
+                "<IsTruncated>true</IsTruncated><NextKeyMarker>{}</NextKeyMarker>\
+                 <NextVersionIdMarker>{id}</NextVersionIdMarker>",
+                escape(key)
+            );
+        }
+        Response::new(200, format!("<ListVersionsResult>{rows}</ListVersionsResult>"))
+    }
+}
+
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;")
 }

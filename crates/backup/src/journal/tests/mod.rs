@@ -1,6 +1,7 @@
 //! Tests of the key journal in a folder, with objects and backups that have no real records.
 
 mod chain;
+mod classes;
 
 use std::fs;
 use std::num::NonZero;

@@ -59,17 +59,8 @@ async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
         true => status::caller_account(app).await.unwrap_or_default(),
         false => CallerAccount::Only,
     };
-    if entries.is_empty() && reader.is_further() {
-        return Err(CliError::NotDone(format!(
-            "your account's entries have no request {request_id}, or the entry is archived. Another \
-             account's request for your key shows its id only once both accounts have named each \
-             other; see `conclave audit list --outcome denied`"
-        )));
-    }
     if entries.is_empty() {
-        return Err(CliError::NotDone(format!(
-            "the audit log has no request {request_id}, or the entry is archived; see `conclave audit list --outcome denied`"
-        )));
+        return Err(CliError::NotDone(describe_absence(request_id, &source, reader.is_further())));
     }
     app.show(&json!({ "entries": entries.iter().map(decision_json).collect::<Value>() }), |out| {
         let texts: Vec<_> = entries.iter().map(|entry| decision_text(entry, &reader)).collect();
@@ -77,9 +68,25 @@ async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
     })
 }
 
+fn describe_absence(request_id: &str, source: &AuditSource, is_team: bool) -> String {
+    let unread = match (source.covers_archive(), is_team) {
+        (true, _) => source.gaps().iter().map(|(_, gap)| format!("; {gap}")).collect(),
+        (false, true) => ", or the entry is archived (add --audit-archive nodes)".to_owned(),
+        (false, false) => ", or the entry is archived".to_owned(),
+    };
+    let advice = "see `conclave audit list --outcome denied`";
+    match is_team {
+        true => format!(
+            "your account's entries have no request {request_id}{unread}. Another account's request \
+             for your key shows its id only once both accounts have named each other; {advice}"
+        ),
+        false => format!("the audit log has no request {request_id}{unread}; {advice}"),
+    }
+}
+
 async fn find_entries(source: &AuditSource, request_id: &str) -> Result<Vec<Entry>, CliError> {
     // Only the entries themselves have request ids, so the archive would be read in full.
-    if source.archive.is_some() {
+    if source.covers_archive() {
         let kept = Box::pin(find_entries(&(&source.client).into(), request_id)).await?;
         if !kept.is_empty() {
             return Ok(kept);

@@ -15,12 +15,16 @@ use crate::{app::App, error::CliError, output::printable};
 #[derive(Debug, Args)]
 pub(crate) struct ArchiveArgs {
     /// The exports with the entries to remove, oldest first. These files become the only copy.
-    #[arg(long = "in", value_name = "FILE", required_unless_present = "forget_target", num_args = 1..)]
+    #[arg(long = "in", value_name = "FILE", required_unless_present_any = ["forget_target", "adopt_location"], num_args = 1..)]
     input: Vec<PathBuf>,
     /// Stop waiting for a shipping target that no node's configuration has any more. With
     /// audit.archive_to, this needs no --in.
     #[arg(long, value_name = "NAME")]
     forget_target: Vec<String>,
+    /// Remove nothing, and make the leader's audit.archive_to the archive, although it lacks the earlier
+    /// files. Use it only if the old location is gone for good, and not merely unmounted.
+    #[arg(long, conflicts_with_all = ["input", "forget_target", "check"])]
+    adopt_location: bool,
     /// Only show which entries can be removed.
     #[arg(long, requires = "input")]
     check: bool,
@@ -30,6 +34,9 @@ pub(crate) struct ArchiveArgs {
 }
 
 pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
+    if args.adopt_location {
+        return adopt_location(app, args.yes).await;
+    }
     if args.input.is_empty() {
         return forget_targets(app, args).await;
     }
@@ -55,6 +62,7 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
         },
         end: 0,
         forget_targets: args.forget_target,
+        adopt_location: false,
     };
 
     let client = app.client_without_request_id()?;
@@ -92,6 +100,31 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
         0 => Ok(()),
         _ => {
             writeln!(out, "Archived {removed} entries. The nodes keep entry {kept_from} and later.")
+        }
+    })
+}
+
+async fn adopt_location(app: &App, is_confirmed: bool) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    if !is_confirmed {
+        app.confirm(
+            "Entries then leave the nodes for this location, even if it is an empty mount point.",
+        )?;
+    }
+    let request = ArchiveAuditRequest { adopt_location: true, ..Default::default() };
+    let done = app.wait("waiting for the cluster", client.archive_audit(request)).await?.value;
+    app.show(&json!({ "adopted": true, "first": done.first }), |out| {
+        writeln!(
+            out,
+            "The leader writes the entries from {} on to its location, unless they are there.",
+            done.first
+        )?;
+        match done.first {
+            0 => Ok(()),
+            _ => writeln!(
+                out,
+                "Copy the files of the earlier entries there, if you still have them."
+            ),
         }
     })
 }

@@ -4,24 +4,30 @@ use std::{
     fs::File,
     io::Read,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
+use conclave_archive::{Absence, read::Archive};
 use conclave_audit::{
     Head, Verifier,
-    archive::{ArchiveDefect, Extractor, Summary},
-    export::{Line, MAX_LINE},
+    action::AuditAction,
+    archive::{ArchiveDefect, Extractor, Link, Summary},
+    export::{Header, Line, MAX_LINE},
+    parameters::parameter,
 };
 use conclave_client::Client;
 use conclave_input::{Input, InputError, Limit};
-use conclave_inspect::audit::{Archive, ExportStream};
-use conclave_proto::v1::AuditHeadRequest;
+use conclave_inspect::audit::ExportStream;
+use conclave_proto::{
+    audit::{Entry, Outcome},
+    v1::AuditHeadRequest,
+};
 
 use super::approvals::ApprovalVerifier;
 use crate::{
     app::{App, progress::Progress},
     error::CliError,
     files::skipped,
+    output::printable,
 };
 
 pub(super) const EXPORT_LINE: Limit = Limit::new("a line of an audit file", MAX_LINE);
@@ -33,21 +39,46 @@ pub(crate) const ARCHIVE_PASSES: usize = 3;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MissingFiles {
     Fail,
-    /// The history begins with the oldest file that exists.
-    SkipOldest,
+    /// The history begins after the files that are expired or cold. The nodes have the entries from
+    /// `first_kept` on.
+    SkipExpired {
+        first_kept: u64,
+    },
     /// The caller reports the gaps.
     Skip,
+}
+
+/// What a reader of the archive passes on.
+#[derive(Clone, Copy)]
+pub(crate) enum HistoryPart<'a> {
+    /// A line before its verification, with the chain before the line.
+    Line(&'a Line, Option<&'a Head>),
+    /// The summary of the lines just before.
+    Verified(&'a Summary),
+    /// The summary of a file that cannot be read.
+    Unread(&'a Summary),
 }
 
 /// Checks the hashes, the checkpoints and the signatures of approvers.
 pub(crate) struct HistoryReader {
     pub(crate) verifier: Verifier,
     pub(super) approvals: ApprovalVerifier,
+    /// Only the later part of the history proves an export, so nothing may interrupt that part.
+    has_exports: bool,
+    has_archived_file: bool,
+    /// The error for lost files that are younger than the stated age, until an adoption explains them.
+    unexplained_loss: Option<String>,
 }
 
 impl HistoryReader {
     pub(crate) fn new(verifier: Verifier) -> Self {
-        Self { verifier: verifier.history(), approvals: ApprovalVerifier::default() }
+        Self {
+            verifier: verifier.history(),
+            approvals: ApprovalVerifier::default(),
+            has_exports: false,
+            has_archived_file: false,
+            unexplained_loss: None,
+        }
     }
 
     /// A reader for a history that may begin at any entry.
@@ -63,6 +94,7 @@ impl HistoryReader {
         mut visit: impl FnMut(&Line, Option<&Head>),
     ) -> Result<(), CliError> {
         for path in paths {
+            self.has_exports = true;
             read_export(path, |bytes| match self.verifier.parse_line(bytes) {
                 Ok(line) => {
                     visit(&line, self.verifier.head());
@@ -116,61 +148,136 @@ impl HistoryReader {
         Ok(())
     }
 
-    /// Continues the history with every later entry of the archive, and computes each summary again.
+    /// Continues the history with the archive's files that begin before the entry `end`, and computes
+    /// each summary again. An end of `u64::MAX` stands for the end of the archive.
     pub(crate) async fn read_archive(
         &mut self,
-        archive: &Arc<Archive>,
+        archive: &Archive,
+        end: u64,
         missing: MissingFiles,
-        mut visit: impl FnMut(&Line, Option<&Head>),
+        mut visit: impl FnMut(HistoryPart<'_>),
     ) -> Result<(), CliError> {
         let mut extractor = Extractor::default();
         let mut progress = Progress::start();
         let mut next = self.verifier.end().map_or(0, |end| end.size);
         // The nodes go on trimming while a long archive is read.
         for _ in 0..ARCHIVE_PASSES {
-            let mut links = archive.links(next..u64::MAX, 0).await?;
-            // No history leads across entries that a recovery has given up, as the signed links say.
-            if missing != MissingFiles::Skip
-                && let Some(last) =
-                    links.windows(2).rposition(|two| two[0].entries.end < two[1].entries.start)
-            {
-                links.drain(..=last);
+            if next >= end {
+                break;
             }
-            for link in &links {
+            for link in archive.links(next..end, 0).await? {
                 progress.update(|| format!("at entry {}", link.entries.start));
+                // The signed links say that the archive has never had the entries in between.
+                if next < link.entries.start {
+                    self.interrupt(missing);
+                }
                 next = link.entries.end;
-                let may_skip = missing == MissingFiles::Skip
-                    || (missing == MissingFiles::SkipOldest && self.verifier.end().is_none());
-                let lost = match archive.summary(link).await? {
-                    None => link.path(),
-                    Some(summary) => match archive.file(&summary).await? {
-                        None => summary.file_path(),
-                        Some(file) => {
-                            self.read_archived_file(
-                                archive,
-                                &summary,
-                                &file,
-                                &mut extractor,
-                                &mut visit,
-                            )?;
-                            continue;
+                let summary = match archive.summary(&link).await? {
+                    Ok(summary) => summary,
+                    Err(absence) => {
+                        let is_oldest = absence.is_removed() && !self.has_archived_file;
+                        self.skip(archive, &link.path(), &link, absence, is_oldest, missing)?;
+                        let expiry = archive.expiry();
+                        if is_oldest && expiry.days.is_some() && !expiry.has_passed(link.last_ms) {
+                            self.unexplained_loss =
+                                Some(archive.describe(&link.path(), &link, absence));
                         }
-                    },
+                        continue;
+                    }
                 };
-                if !may_skip {
-                    let advice = if self.verifier.end().is_none() && lost != link.path() {
-                        ". If the oldest files have expired, add --partial"
-                    } else {
-                        ""
-                    };
-                    return Err(CliError::Unproven(format!(
-                        "{}{advice}",
-                        archive.damage(&lost, link, &ArchiveDefect::Missing)
-                    )));
+                let presumes_expiry = self.presumes_expiry(archive, &summary, missing);
+                match archive.file_unless_expired(&summary, presumes_expiry).await? {
+                    Ok(file) => {
+                        let lines = |line: &Line, before: Option<&Head>| {
+                            visit(HistoryPart::Line(line, before))
+                        };
+                        self.read_archived_file(archive, &summary, &file, &mut extractor, lines)?;
+                        self.has_archived_file = true;
+                        visit(HistoryPart::Verified(&summary));
+                    }
+                    Err(absence) => {
+                        let has_expired =
+                            absence == Absence::Expired || absence.is_removed() && presumes_expiry;
+                        self.skip(
+                            archive,
+                            &summary.file_path(),
+                            &link,
+                            absence,
+                            has_expired,
+                            missing,
+                        )?;
+                        visit(HistoryPart::Unread(&summary));
+                    }
                 }
             }
         }
         Ok(())
+    }
+
+    /// Fails if files are lost that cannot have expired, and no operator has given them up.
+    pub(super) fn check_losses(&self) -> Result<(), CliError> {
+        let Some(loss) = self.unexplained_loss.as_deref().map(printable) else { return Ok(()) };
+        Err(CliError::Unproven(format!(
+            "{loss}, although it is younger than audit.archive_expires_days. If the older files are gone for good, run `conclave audit archive --adopt-location`"
+        )))
+    }
+
+    /// Without a stated age, only the oldest files may be gone, and old files whose entries the nodes
+    /// still have. A trim writes those again, and so can leave older files than an expired one.
+    fn presumes_expiry(&self, archive: &Archive, summary: &Summary, missing: MissingFiles) -> bool {
+        let MissingFiles::SkipExpired { first_kept } = missing else { return false };
+        let expiry = archive.expiry_of(summary);
+        let link = &summary.link;
+        let is_kept = link.entries.start >= first_kept && expiry.may_have_passed(link.last_ms);
+        expiry.days.is_none() && (!self.has_archived_file || is_kept)
+    }
+
+    /// Goes on without the file `path`, if the caller allows that.
+    fn skip(
+        &mut self,
+        archive: &Archive,
+        path: &str,
+        link: &Link,
+        absence: Absence,
+        has_expired: bool,
+        missing: MissingFiles,
+    ) -> Result<(), CliError> {
+        let advice = match (missing, absence) {
+            (MissingFiles::Skip, _) => None,
+            (MissingFiles::SkipExpired { .. }, _) if has_expired || absence == Absence::Cold => {
+                None
+            }
+            (MissingFiles::Fail, Absence::Cold) => Some(", or add --partial"),
+            (MissingFiles::Fail, Absence::Expired) => Some("; add --partial"),
+            (MissingFiles::Fail, Absence::ExpiredOrMissing | Absence::Hidden)
+                if !self.has_archived_file && path != link.path() =>
+            {
+                Some(". If the oldest files have expired, add --partial")
+            }
+            (MissingFiles::Fail, Absence::Missing)
+                if !self.has_archived_file && path == link.path() =>
+            {
+                Some(". If the oldest files are gone for good, add --partial")
+            }
+            _ => Some(""),
+        };
+        let Some(advice) = advice else {
+            self.interrupt(missing);
+            return Ok(());
+        };
+        let message = printable(&archive.describe(path, link, absence)) + advice;
+        Err(if absence == Absence::Cold {
+            CliError::NotDone(message)
+        } else {
+            CliError::Unproven(message)
+        })
+    }
+
+    /// Lets the history begin again. The links have proven the archive's files so far.
+    fn interrupt(&mut self, missing: MissingFiles) {
+        if missing != MissingFiles::Skip && !self.has_exports {
+            self.verifier.begin_again();
+        }
     }
 
     fn read_archived_file(
@@ -208,11 +315,20 @@ impl HistoryReader {
         self.verifier.push_line(line)?;
         match line {
             Line::Header(header) => self.approvals.domain = header.domain,
-            Line::Entry(exported) => self.approvals.verify(exported.index, &exported.entry)?,
+            Line::Entry(exported) => {
+                self.approvals.verify(exported.index, &exported.entry)?;
+                self.unexplained_loss.take_if(|_| is_adoption(&exported.entry));
+            }
             Line::Checkpoint(_) => {}
         }
         Ok(())
     }
+}
+
+fn is_adoption(entry: &Entry) -> bool {
+    AuditAction::of(entry) == Some(AuditAction::ArchiveAudit)
+        && entry.outcome() == Outcome::Success
+        && parameter(entry, "identity").is_some()
 }
 
 /// Passes the clean lines of an export to `take`, without verifying the lines.
@@ -233,6 +349,17 @@ pub(crate) fn read_export(
     match count == 0 {
         true => Err(CliError::Unproven(format!("the export {} is empty", path.display()))),
         false => Ok(()),
+    }
+}
+
+/// The first header of an export. `None` for a pipe, which can be read only once, and for a file whose
+/// verification will name its defect.
+pub(crate) fn peek_header(path: &Path) -> Option<Header> {
+    let input = Some(path).filter(|path| path.is_file()).map(Input::open)?;
+    let mut lines = input.ok()?.lines(EXPORT_LINE).ok()?;
+    match Line::parse(lines.next_line().ok()??) {
+        Ok(Line::Header(header)) => Some(header),
+        _ => None,
     }
 }
 

@@ -2,24 +2,23 @@
 //!
 //! An *event* is an audit entry in the shape of a CloudTrail record.
 
-use std::sync::Arc;
 use std::{
     io::{BufWriter, Write},
     path::PathBuf,
 };
 
 use clap::Args;
+use conclave_archive::read::Archive;
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::{
     Hash, Origin,
     event::{EVENT_BYTES_LIMITS, EventSource, Shape, gaps::GapFinder},
     export::Line,
 };
-use conclave_inspect::audit::Archive;
 use conclave_inspect::audit::ExportStream;
 use conclave_proto::{
     audit::AuditCursor,
-    v1::{AuditHeadRequest, ExportAuditRequest, ListAuditRequest, StatusRequest},
+    v1::{AuditHeadRequest, ExportAuditRequest, ListAuditRequest, StatusRequest, UnreadEntries},
 };
 use serde_json::{Value, json};
 
@@ -252,7 +251,7 @@ pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError>
 /// Gives `print` the archived entries of `range`, each with the hash before it. Returns the index
 /// after the last file.
 async fn print_archived(
-    archive: &Arc<Archive>,
+    archive: &Archive,
     range: IndexRange,
     mut print: impl FnMut(&DecryptedEntry, &Hash) -> std::io::Result<()>,
 ) -> Result<u64, CliError> {
@@ -279,19 +278,29 @@ async fn print_archived(
     Ok(next)
 }
 
-/// A further account gets no export, so its events come from its listing.
+/// A further account gets no export, so its events come from its listing, for which the node also
+/// searches its archive.
 async fn print_account_events(
     app: &App,
     source: &EventSource,
     range: IndexRange,
     bytes_max: usize,
 ) -> Result<(), CliError> {
-    let request = ListAuditRequest { first: range.from, progress: true, ..Default::default() };
+    let request = ListAuditRequest {
+        first: range.from,
+        progress: true,
+        archived: true,
+        ..Default::default()
+    };
     let mut stream = app.client()?.list_audit(request).await?.value;
     let mut out = BufWriter::new(stdout_for_json());
     let mut covers_from = range.from;
+    // A node reads ahead, so it may name a gap before it has sent the entries up to there.
+    let mut oldest_gap = None::<UnreadEntries>;
+    let first_of = |gap: &UnreadEntries| gap.entries.unwrap_or_default().first;
     while let Some(listed) = stream.next().await? {
         if let Some(progress) = listed.progress {
+            oldest_gap = oldest_gap.into_iter().chain(listed.unread).min_by_key(first_of);
             match progress.searched {
                 Some(searched) if searched.end <= range.from => {
                     return Err(CliError::NotDone(format!(
@@ -305,7 +314,9 @@ async fn print_account_events(
                 _ => continue,
             }
         }
-        if range.to.is_some_and(|to| listed.index > to) {
+        if range.to.is_some_and(|to| listed.index > to)
+            || oldest_gap.as_ref().is_some_and(|gap| listed.index >= first_of(gap))
+        {
             break;
         }
         let event = source.encode_listed(&listed, covers_from, bytes_max).ok_or_else(|| {
@@ -316,7 +327,15 @@ async fn print_account_events(
         writeln!(out, "{event}").map_err(CliError::Stdout)?;
         covers_from = listed.index + 1;
     }
-    out.flush().map_err(CliError::Stdout)
+    out.flush().map_err(CliError::Stdout)?;
+    match oldest_gap.filter(|gap| range.to.is_none_or(|to| first_of(gap) <= to)) {
+        Some(UnreadEntries { entries, description, .. }) => Err(CliError::NotDone(format!(
+            "{}. Only if they are gone for good, go on with --from {}",
+            printable(&description),
+            entries.unwrap_or_default().end
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn archived_before(first: u64) -> CliError {

@@ -8,35 +8,35 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
+use conclave_archive::read::{Archive, Branch, Census, CensusReport};
 use conclave_audit::{
     Expectation, Finding, Head, Report, Verifier, action::AuditAction, export::Line,
     parameters::parameter,
 };
-use conclave_inspect::audit::{Archive, Branch, BranchFinder};
 use conclave_proto::{
     audit::{Entry, Outcome},
-    v1::StatusRequest,
+    v1::{AuditHeadRequest, StatusRequest},
 };
 use serde_json::{Value, json};
 
 use super::{
     approvals::ApprovalVerifier,
     heads::{self, HeadComparison, NodeHead},
-    history::{HistoryReader, MissingFiles},
+    history::{HistoryPart, HistoryReader, MissingFiles, peek_header},
 };
 use crate::{app::App, error::CliError, output::printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// Exports to verify offline as one history, oldest first. By default, the running cluster is
-    /// verified.
+    /// Exports to verify offline as one history, oldest first. With --audit-archive, the archive adds
+    /// the entries around them. By default, the running cluster is verified.
     #[arg(long = "in", value_name = "FILE", num_args = 1..)]
     input: Vec<PathBuf>,
     /// The size and root hash from an earlier verification. The log must extend that earlier log.
     #[arg(long, value_name = "SIZE:HASH")]
     expect: Vec<Expectation>,
     /// Accept exports that begin after entry 0, without an --expect for their start, or an archive
-    /// whose oldest files have expired.
+    /// whose old files are expired or in a cold storage class.
     #[arg(long)]
     partial: bool,
     /// Verify only the archive of --audit-archive, and call no node.
@@ -44,80 +44,95 @@ pub(crate) struct VerifyArgs {
     offline: bool,
 }
 
-/// What the archive has, or once had, beside the verified entries.
-struct ArchiveRest {
-    branches: Vec<Branch>,
-    /// A clause for each part of the same history that was not verified.
-    left_out: Vec<String>,
-}
-
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
-    let missing = if args.partial { MissingFiles::SkipOldest } else { MissingFiles::Fail };
     if args.input.is_empty() && !args.offline {
-        return verify_cluster(app, HistoryReader::new(verifier.partial()), missing).await;
+        return verify_cluster(app, HistoryReader::new(verifier.partial()), args.partial).await;
     }
     let mut history = HistoryReader::new(if args.partial { verifier.partial() } else { verifier });
-    if args.offline {
-        return verify_archive(app, history, missing).await;
-    }
-    if app.has_typed_archive() {
-        return Err(CliError::Usage(
-            "--in verifies only the given exports; leave out either --in or --audit-archive"
-                .to_owned(),
-        ));
+    if args.offline || app.has_typed_archive() {
+        return verify_archive(app, history, args).await;
     }
     history.read_files(&args.input, |_, _| {})?;
     show(app, &history.verifier.finish()?, &history.approvals, None, None)
 }
 
+/// Verifies the archive together with the given exports, and calls no node.
 async fn verify_archive(
     app: &App,
     mut history: HistoryReader,
-    missing: MissingFiles,
+    args: &VerifyArgs,
 ) -> Result<(), CliError> {
     let archive = app.offline_archive(app.audit_key()?).await?;
     let archive = archive.ok_or_else(|| {
         CliError::Usage("--offline needs --audit-archive; give exports with --in".to_owned())
     })?;
-    let mut finder = BranchFinder::list(&archive).await?;
-    let visit = |line: &Line, _: Option<&Head>| {
-        if let Line::Entry(entry) = line {
-            finder.push(entry);
-        }
+    let missing = match args.partial {
+        true => MissingFiles::SkipExpired { first_kept: u64::MAX },
+        false => MissingFiles::Fail,
     };
-    history.read_archive(&archive, missing, visit).await?;
+    let mut census = Census::list(&archive).await?;
+    let read = async {
+        for path in &args.input {
+            let end = peek_header(path).map_or(0, |header| header.start.size);
+            history.read_archive(&archive, end, missing, |part| count(&mut census, part)).await?;
+            history.read_files(std::slice::from_ref(path), |line, before| {
+                count(&mut census, HistoryPart::Line(line, before));
+            })?;
+        }
+        history.read_archive(&archive, u64::MAX, missing, |part| count(&mut census, part)).await
+    };
+    read.await.map_err(|error| match error {
+        CliError::Verification(Finding::Gap { .. }) if !archive.gaps().is_empty() => {
+            let advice = if args.input.is_empty() { ", or add --partial" } else { "" };
+            CliError::Unproven(format!(
+                "{}. Give their exports with --in{advice}",
+                archive.incomplete()
+            ))
+        }
+        error => error,
+    })?;
     if history.verifier.end().is_none() {
         return Err(CliError::Unproven(format!(
             "nothing is left to verify: {}",
             archive.incomplete()
         )));
     }
+    history.check_losses()?;
     let report = history.verifier.finish()?;
-    let successor = finder.take_successor(&archive, &report.end).await?;
-    let mut rest = check_rest(finder, &archive, &report).await?;
-    rest.left_out.extend(successor.map(|path| format!("the newest file, {path}, has a valid signature, but its summary is damaged, lost or not yet written")));
+    let rest = check_rest(census, &archive, &report, args.partial).await?;
     show(app, &report, &history.approvals, Some(&rest), None)
 }
 
-/// Fails if another history in the archive shows a truncation.
+fn count(census: &mut Census, part: HistoryPart<'_>) {
+    match part {
+        HistoryPart::Line(Line::Entry(entry), _) => census.push(entry),
+        HistoryPart::Line(..) => {}
+        HistoryPart::Verified(summary) => census.push_summary(summary, true),
+        HistoryPart::Unread(summary) => census.push_summary(summary, false),
+    }
+}
+
+/// Fails if the archive has an unproven file, shows a truncation, or has files that somebody has hidden.
 async fn check_rest(
-    finder: BranchFinder,
+    census: Census,
     archive: &Archive,
     report: &Report,
-) -> Result<ArchiveRest, CliError> {
-    let branches = finder.finish(archive, report.first).await?;
-    match branches.iter().find(|branch| branch.is_signed && !branch.is_explained) {
-        Some(Branch { entries, path, .. }) => Err(CliError::Unproven(format!(
-            "the log is truncated or rewritten: the archive has signed entries up to {} that the log of {} entries lacks, and no recovery explains them; see {}",
-            entries.end - 1,
+    is_partial: bool,
+) -> Result<CensusReport, CliError> {
+    let rest = census.finish(archive, report, is_partial).await?;
+    match archive.describe_hidden() {
+        Some(hidden) => Err(CliError::Unproven(format!(
+            "the log of {} entries is intact, but {}{}",
             report.end.size,
-            printable(path)
+            printable(&hidden),
+            if is_partial || !archive.is_hidden_from(report.first) {
+                ""
+            } else {
+                ". If the oldest files have expired, add --partial"
+            }
         ))),
-        None => Ok(ArchiveRest {
-            branches,
-            left_out: archive.gaps().into_iter().map(|(_, gap)| gap).collect(),
-        }),
+        None => Ok(rest),
     }
 }
 
@@ -140,13 +155,13 @@ fn describe_branch(Branch { entries, path, is_signed, .. }: &Branch) -> String {
 async fn verify_cluster(
     app: &App,
     mut history: HistoryReader,
-    missing: MissingFiles,
+    is_partial: bool,
 ) -> Result<(), CliError> {
     let client = app.client()?;
     let archive = app.audit_source(&client).await?.archive;
-    let mut finder = match &archive {
-        Some(archive) => Some(app.wait("listing the archive", BranchFinder::list(archive)).await?),
-        None if missing == MissingFiles::Fail => None,
+    let mut census = match &archive {
+        Some(archive) => Some(app.wait("listing the archive", Census::list(archive)).await?),
+        None if !is_partial => None,
         None => return Err(CliError::Usage("--partial needs --in or --audit-archive".to_owned())),
     };
     let open = client.only_open();
@@ -159,11 +174,12 @@ async fn verify_cluster(
     let sizes: Vec<u64> = node_heads.iter().filter_map(|it| Some(it.head?.size)).collect();
     let mut hashes = BTreeMap::new();
     let (mut archived, mut lost) = (0, 0);
-    let mut visit = |line: &Line, before: Option<&Head>| {
+    let mut visit = |part: HistoryPart<'_>| {
+        census.iter_mut().for_each(|census| count(census, part));
+        let HistoryPart::Line(line, before) = part else { return };
         let wanted = before.filter(|head| sizes.contains(&head.size));
         hashes.extend(wanted.map(|head| (head.size, head.hash)));
         if let Line::Entry(exported) = line {
-            finder.iter_mut().for_each(|finder| finder.push(exported));
             archived =
                 removed_end(&exported.entry, AuditAction::ArchiveAudit, "end").unwrap_or(archived);
             lost = removed_end(&exported.entry, AuditAction::RecoverDomain, "lostAuditEnd")
@@ -171,13 +187,20 @@ async fn verify_cluster(
         }
     };
     if let Some(archive) = &archive {
-        history.read_archive(archive, missing, &mut visit).await?;
+        let first_kept = client.head(AuditHeadRequest::default()).await?.value.first;
+        let missing = match is_partial {
+            true => MissingFiles::SkipExpired { first_kept },
+            false => MissingFiles::Fail,
+        };
+        history.read_archive(archive, u64::MAX, missing, &mut visit).await?;
     }
+    let visit = |line: &Line, before: Option<&Head>| visit(HistoryPart::Line(line, before));
     let start = history.verifier.end().cloned();
     app.wait("verifying", history.read_cluster_from(&client, start.as_ref(), visit)).await?;
+    history.check_losses()?;
     let (report, approvals) = (history.verifier.finish()?, history.approvals);
     // Only the signed log itself can excuse a missing beginning.
-    if report.first > archived.max(lost) && missing == MissingFiles::Fail {
+    if report.first > archived.max(lost) && !is_partial {
         return Err(Finding::Gap { index: archived.max(lost), first: report.first }.into());
     }
     if lost > archived {
@@ -185,8 +208,8 @@ async fn verify_cluster(
             "warning: a recovery has given up the audit entries before {lost}; see its entry RecoverDomain"
         ));
     }
-    let rest = match finder.zip(archive) {
-        Some((finder, archive)) => Some(check_rest(finder, &archive, &report).await?),
+    let rest = match census.zip(archive) {
+        Some((census, archive)) => Some(check_rest(census, &archive, &report, is_partial).await?),
         None => None,
     };
     node_heads.iter_mut().for_each(|node_head| node_head.ignore_before(report.first));
@@ -220,7 +243,7 @@ fn show(
     app: &App,
     report: &Report,
     approvals: &ApprovalVerifier,
-    rest: Option<&ArchiveRest>,
+    rest: Option<&CensusReport>,
     online: Option<(&[NodeHead], &HeadComparison)>,
 ) -> Result<(), CliError> {
     let point = &report.checkpoint;
@@ -245,15 +268,19 @@ fn show(
         json["voters"] = json!(comparison.voters);
         json["voters_agreeing"] = json!(comparison.agreeing);
     }
-    if let Some(ArchiveRest { branches, left_out }) = rest {
+    if let Some(CensusReport { branches, left_out, remarks, entries }) = rest {
         let to_json = |it: &Branch| json!({ "first": it.entries.start, "end": it.entries.end, "file": it.path, "signed": it.is_signed });
         json["other_histories"] = branches.iter().map(to_json).collect();
         json["left_out"] = json!(left_out);
+        json["remarks"] = json!(remarks);
+        json["archived_entries"] = json!(entries);
     }
     app.show(&json, |out| {
         writeln!(out, "{report}")?;
-        if let Some(ArchiveRest { branches, left_out }) = rest {
+        if let Some(CensusReport { branches, left_out, remarks, entries }) = rest {
             writeln!(out, "The archive's summaries match these entries.")?;
+            writeln!(out, "Its readable files have {entries} entries of this history.")?;
+            remarks.iter().try_for_each(|it| writeln!(out, "WARNING: {}.", printable(it)))?;
             left_out
                 .iter()
                 .try_for_each(|part| writeln!(out, "INCOMPLETE: {}.", printable(part)))?;

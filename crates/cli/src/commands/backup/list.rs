@@ -22,7 +22,7 @@ pub(crate) struct ListArgs {
 }
 
 pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
-    let repository = Repository::open(&args.location)?;
+    let repository = Repository::open_to_read(&args.location).await?;
     let (mut backups, mut rows) = (Vec::new(), Vec::new());
     let catalog = repository.catalog().await?;
     if catalog.backups().is_empty() {
@@ -49,6 +49,12 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
         let manifest = signed.unauthenticated();
         let mut backup = with_history(to_json(manifest), Some(listed));
         backup["signature"] = json!(signature);
+        if repository.is_hidden(id) {
+            backup["hidden"] = json!(true);
+            app.print_warning(&format!(
+                "warning: a delete marker hides backup {id}; see `conclave backup verify`"
+            ));
+        }
         backups.push(backup);
         rows.push([
             id.to_owned(),
@@ -65,6 +71,9 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
             "A backup with another domain id is from another domain, or older than your operator \
              shares. `conclave backup verify` says more.",
         );
+    }
+    for unseen in repository.describe_unseen() {
+        app.print_warning(&format!("warning: {}", printable(&unseen)));
     }
     let header =
         ["BACKUP", "TIME", "AUDIT ENTRIES", "SHARE GENERATION", "VERSION", "SIGNATURE", "HISTORY"];

@@ -7,7 +7,7 @@ use std::{fmt::Display, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use conclave_backup::{
-    AuditLoss, BackupError, Catalog, DownloadedBackup, Location, Manifest, Repository,
+    AuditLoss, BackupError, Catalog, Defect, DownloadedBackup, Location, Manifest, Repository,
     SignedManifest,
 };
 use conclave_history::{JournalSummary, PlanError, open_backup};
@@ -77,7 +77,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     if let (Some(config), false) = (&args.config, args.dry_run) {
         recovery::check_unused(config)?;
     }
-    let repository = Repository::open(&args.location)?;
+    let repository = Repository::open_to_read(&args.location).await?;
     let id = &match args.limit.until_ms()?.filter(|_| args.backup.is_none()) {
         Some(until_ms) => select_before(&repository, until_ms).await?,
         None => repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default(),
@@ -93,6 +93,13 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         })?;
     let mut options = args.flags.options();
     if let Some(loss) = audit_loss.as_ref().filter(|_| !options.accept_audit_loss) {
+        if let Defect::Unreachable { .. } = loss.defect {
+            return Err(CliError::NotDone(format!(
+                "backup {id} was not read: {}\nIf the store never delivers this file, --accept-audit-loss restores the keys without {}.",
+                printable(&loss.defect.to_string()),
+                describe_entries(loss)
+            )));
+        }
         return Err(CliError::Unproven(format!(
             "backup {id} cannot be restored: {}{OTHER_BACKUP_HINT}\nBackups share their audit files. \
              If you have no intact copy, --accept-audit-loss restores the keys without {}.",
@@ -118,6 +125,12 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let saved = recovery::read_saved_keys(&source, &repositories, &shares, &journal_options);
     let saved = Arc::new(app.wait("reading the key journal", saved).await?);
     options.saved_keys = Some(Arc::clone(&saved));
+    if let (Err(error), None) = (repository.check_versions_listed(), &args.backup) {
+        return Err(CliError::NotDone(format!(
+            "{}\nTo go on with the visible files alone, add --backup {id}.",
+            printable(&error.to_string())
+        )));
+    }
 
     let mut report = to_text(manifest) + &saved_keys::to_text(saved.summary());
     if let Some(configured) = &configured.repository {

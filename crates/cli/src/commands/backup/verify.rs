@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_backup::{
-    BackupError, Catalog, Defect, Journal, JournalFault, JournalProblem, Location, Manifest,
-    ObjectName, Repository, VerifiedSegments,
+    BackupError, Catalog, Defect, Journal, JournalFault, JournalProblem, JournalStart, Location,
+    Manifest, ObjectName, Repository, VerifiedSegments,
 };
 use conclave_pki::domain::DomainId;
 use conclave_seal::membership::LastRecovery;
@@ -18,6 +18,9 @@ use super::{
 };
 use crate::{app::App, error::CliError, output::printable, time::utc};
 
+const HIDDEN_ADVICE: &str = "A restore reads the old versions of these files, but only until a \
+lifecycle rule removes them. Find out who has deleted them, and remove the markers as \
+docs/reference/s3.md describes.";
 const OWN_OBJECTS_ADVICE: &str = "A restore goes on without these objects of the key journal. If \
 the cluster that wrote them still runs, make a new backup, which has their keys; this failure ends \
 when the older backups are deleted. A restored cluster may lack the keys: back it up, and verify \
@@ -41,9 +44,11 @@ pub(crate) struct VerifyArgs {
 }
 
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
-    let (domain, repository) = (require_domain(app)?, Repository::open(&args.location)?);
+    let domain = require_domain(app)?;
+    let repository = Repository::open_to_read(&args.location).await?;
     let (mut valid, mut earlier, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     let (mut segments, mut has_foreign) = (VerifiedSegments::new(), false);
+    let mut has_unreadable = false;
     // A single backup can be verified without a listing.
     let catalog = repository.catalog().await.unwrap_or_default();
     let first_id = find_first_domain_id(&catalog, domain);
@@ -57,6 +62,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
                 valid.push(manifest);
             }
             Err(ref failure @ BackupError::Invalid { ref defect, .. }) => {
+                has_unreadable |= matches!(defect, Defect::Unreadable { .. });
                 has_foreign |= matches!(defect, Defect::Foreign { .. });
                 failures.push(printable(&failure.to_string()));
             }
@@ -65,6 +71,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     }
     let journal = verify_journal(app, &repository, &catalog, &valid, &mut failures);
     let journal = app.wait("verifying", journal).await?;
+    failures.extend(describe_hidden(&repository, journal.as_ref()));
     let reach_ms = |backup: &Manifest| {
         journal.as_ref().map_or(backup.checkpoint.time_ms, |it| it.reach_ms(backup))
     };
@@ -82,16 +89,24 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             format!("No valid backup leads to {}, so a restore cannot replay the changes from there on.", object.name)
         }));
     }
+    let remarks = find_remarks(&repository, args.backup.is_none()).await;
     if !failures.is_empty() {
+        failures.extend(remarks.iter().map(|remark| format!("Also, {}.", printable(remark))));
         failures.push(match valid.last() {
             Some(newest) => format!("The newest valid backup is {}.", newest.id),
             None if has_foreign => "No valid backup was found for this domain id.".to_owned(),
+            None if has_unreadable => {
+                "No valid backup was found among the readable ones.".to_owned()
+            }
             None => "No valid backup was found. Make a new backup.".to_owned(),
         });
         failures.extend(valid.last().and_then(|newest| describe_superseded(&catalog, &newest.id)));
         failures.extend(restorable);
         return Err(CliError::Unproven(failures.join("\n")));
     }
+    repository
+        .check_versions_listed()
+        .map_err(|error| CliError::NotDone(printable(&error.to_string())))?;
     if !args.history.is_empty() {
         read_history(&args.history, &valid, app.audit_key().ok(), |_| {}).map_err(|error| match error {
             CliError::Verification(finding) => CliError::Unproven(format!(
@@ -109,6 +124,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             "signed_before_domain_id": earlier,
             "restorable_until": restorable_until,
             "journal": journal.as_ref().map(journal_json),
+            "remarks": remarks,
         }),
         |out| {
             for Manifest { id, checkpoint, .. } in &valid {
@@ -131,6 +147,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
                 )?;
             }
             restorable.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            remarks.iter().try_for_each(|it| writeln!(out, "WARNING: {}.", printable(it)))?;
             write!(out, "{}", describe_split(&catalog))?;
             match args.history.last() {
                 Some(path) => {
@@ -145,13 +162,13 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
 /// Reads the objects that a restore of any of the `valid` backups of the latest history would add.
 /// `None` without a valid backup, and if the store refuses the listing. Adds the bad objects to
 /// `failures`.
-async fn verify_journal(
+async fn verify_journal<'a>(
     app: &App,
     repository: &Repository,
     catalog: &Catalog,
-    valid: &[Manifest],
+    valid: &'a [Manifest],
     failures: &mut Vec<String>,
-) -> Result<Option<Journal>, BackupError> {
+) -> Result<Option<Journal>, CliError> {
     let is_superseded = |id: &str| catalog.get(id).is_some_and(|it| it.superseded_by.is_some());
     let oldest = valid.iter().find(|backup| !is_superseded(&backup.id)).or(valid.first());
     let Some(oldest) = oldest else { return Ok(None) };
@@ -159,16 +176,52 @@ async fn verify_journal(
         Ok(names) if names.is_empty() => Ok(Some(Journal::default())),
         Ok(_) => {
             let backup = repository.download_snapshot(oldest).await?;
-            let journal =
+            let mut journal =
                 repository.outline_journal(oldest.domain, &backup.journal_coverage()).await?;
+            let with_history = |it: &'a Manifest| Some((catalog.get(&it.id)?.recovery_ms?, it));
+            let recovery_ms = backup.last_recovery().time_ms;
+            let start = JournalStart { recovery_ms, log_index: oldest.log_index };
+            journal
+                .select_hidden(&Vec::from_iter(valid.iter().filter_map(with_history)), Some(start));
+            if let Some(problem) = journal.find_unreachable() {
+                let problem = printable(&problem.to_string());
+                return Err(CliError::NotDone(format!(
+                    "the key journal was not checked: {problem}"
+                )));
+            }
             failures.extend(describe_problems(&journal.problems, backup.last_recovery()));
             Ok(Some(journal))
         }
+        Err(error @ BackupError::Linked { .. }) => Err(error.into()),
         Err(error) => {
             app.print_warning(&format!("warning: the key journal was not checked: {error}"));
             Ok(None)
         }
     }
+}
+
+/// Names the files that a restore needs, and that somebody has deleted.
+fn describe_hidden(repository: &Repository, journal: Option<&Journal>) -> Vec<String> {
+    let hidden = repository.hidden_objects(journal.unwrap_or(&Journal::default()));
+    let mut lines =
+        Vec::from_iter(hidden.iter().map(|it| format!("{it} is hidden by a delete marker")));
+    lines.extend((!hidden.is_empty()).then(|| HIDDEN_ADVICE.to_owned()));
+    lines
+}
+
+/// What the verification has not seen. A single backup can be verified without a listing.
+async fn find_remarks(repository: &Repository, is_whole: bool) -> Vec<String> {
+    let mut remarks = repository.describe_unseen();
+    if is_whole {
+        match repository.list_foreign().await {
+            Ok(foreign) => remarks.extend(foreign.first().map(|first| {
+                let count = foreign.len();
+                format!("{count} files were renamed or compressed, or are not part of any backup, and were not read, first {first}")
+            })),
+            Err(error) => remarks.push(format!("foreign files were not looked for: {error}")),
+        }
+    }
+    remarks
 }
 
 /// Names the bad objects with their remedy. A new backup replaces only objects of its `history`.

@@ -27,6 +27,12 @@ pub(super) fn require_intact(summary: &JournalSummary) -> Result<(), CliError> {
     let unlisted = summary.listing_error.as_ref().filter(|_| summary.mode != JournalMode::Off);
     problems.extend(unlisted.map(|error| format!("the key journal was not read: {error}")));
     problems.extend(summary.replay.as_ref().and_then(|replay| replay.gap.clone()));
+    problems.extend(
+        summary
+            .hidden
+            .first()
+            .map(|it| format!("a delete marker hides {it}; see `conclave backup verify`")),
+    );
     match problems.is_empty() {
         true => Ok(()),
         false => Err(CliError::NotDone(problems.join("; "))),

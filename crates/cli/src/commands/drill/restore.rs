@@ -126,7 +126,7 @@ impl RestoreDrill<'_> {
     /// Takes the steps of a real restore. An unusable backup or share fails the drill, because a
     /// real restore would fail too.
     async fn run(&mut self) -> Result<(), EarlyEnd> {
-        let mut repository = Repository::open(&self.args.from)?;
+        let mut repository = Repository::open_to_read(&self.args.from).await?;
         repository.scratch = self.sandbox.dir().to_owned();
         let id = &repository.select(self.args.backup.as_deref()).await?.pop().unwrap_or_default();
         self.report.backup = Some(id.clone());
@@ -156,6 +156,7 @@ impl RestoreDrill<'_> {
         let source = RecoveryInput::Snapshot { file, audit };
         let all = JournalOptions::default();
         let saved = recovery::read_saved_keys(&source, &[&repository], &self.shares, &all).await?;
+        repository.check_versions_listed().map_err(|error| CliError::NotDone(error.to_string()))?;
         require_intact(saved.summary())?;
         let restored_ms = saved.summary().replay.as_ref().map_or(backup_ms, |it| it.time_ms);
         self.report.restorable_until = Some(utc(restored_ms));

@@ -102,7 +102,7 @@ pub(crate) async fn open_own_repository(
     location: &Location,
     domain: DomainId,
 ) -> Result<Repository, CliError> {
-    let repository = Repository::open(location)?;
+    let repository = Repository::open_to_read(location).await?;
     let catalog = repository.catalog().await?;
     let mut manifests = catalog.backups().iter().filter_map(|it| it.manifest.as_ref().ok());
     let has_backup = manifests.any(|it| it.unauthenticated().domain == domain);

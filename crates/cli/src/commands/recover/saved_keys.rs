@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_analysis::change_list::{ChangeList, needs_review};
+use conclave_backup::JournalFault;
 use conclave_history::{JournalSummary, KeySummary, ReplaySummary};
 use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
 use conclave_server::recovery::SourceSummary;
@@ -203,6 +204,14 @@ fn describe_faults(lines: &mut Vec<String>, journal: &JournalSummary) {
     if let Some(error) = &journal.listing_error {
         lines.push(format!("WARNING: A location of the key journal was not read, and may have later changes and keys: {error}"));
     }
+    if !journal.hidden.is_empty() {
+        lines.push("WARNING: Delete markers hide these files, and their old versions are used. Find out who has deleted them:".into());
+        add_list(lines, journal.hidden.clone());
+    }
+    lines.extend(journal.unseen.iter().map(|unseen| format!("WARNING: {unseen}.")));
+    if journal.problems.iter().any(|it| matches!(it.fault, JournalFault::Unreachable(_))) {
+        lines.push("WARNING: The store has failed to deliver files that may be intact. Try again before you go on without them.".into());
+    }
     if !journal.problems.is_empty() {
         lines.push("WARNING: The keys in these objects of the journal may be lost:".into());
         add_list(lines, journal.problems.iter().map(ToString::to_string).collect());
@@ -339,6 +348,8 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "new_keys": new_keys(journal),
         "new_versions": new_versions(journal),
         "unread_location": journal.unread_location,
+        "hidden": journal.hidden,
+        "unseen": journal.unseen,
         "last_saved": journal.last_ms.map(utc),
         "keys": Vec::from_iter(keys),
         "stored_keys": stored_keys,

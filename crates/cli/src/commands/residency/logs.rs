@@ -5,16 +5,20 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
+use conclave_archive::read::{Anchor, Archive};
 use conclave_audit::export::LineParser;
 use conclave_audit::export::{Header, Line};
 use conclave_audit::residency::{DomainHistory, DomainLog, Moment};
 use conclave_audit::{Expectation, ExpectationError, Report, Verifier, VerifierKey};
 use conclave_audit::{Head, archive::Summary, repeats::WINDOW_MS};
+use conclave_backup::Location;
 use conclave_client::Client;
-use conclave_inspect::audit::Archive;
 use futures::TryStreamExt;
 
-use crate::commands::audit::history::{ARCHIVE_PASSES, HistoryReader, MissingFiles, read_export};
+use crate::app::audit_source::open_archive;
+use crate::commands::audit::history::{
+    ARCHIVE_PASSES, HistoryPart, HistoryReader, MissingFiles, peek_header, read_export,
+};
 use crate::error::CliError;
 use crate::output::printable;
 
@@ -34,6 +38,23 @@ impl FromStr for DomainExpectation {
     }
 }
 
+/// `NAME=LOCATION`: the archive of a linked domain.
+#[derive(Debug, Clone)]
+pub(crate) struct LinkedArchive {
+    domain: String,
+    location: Location,
+}
+
+impl FromStr for LinkedArchive {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (domain, location) = text.split_once('=').ok_or("write NAME=LOCATION")?;
+        let location = location.parse::<Location>().map_err(|error| error.to_string())?;
+        Ok(Self { domain: domain.to_owned(), location })
+    }
+}
+
 /// A reader for each audit key. The first reader is for the domain of `--audit-key`.
 pub(crate) struct LogReaders(Vec<LogReader>);
 
@@ -43,6 +64,8 @@ struct LogReader {
     log: DomainLog,
     /// The fold has only the summaries of the entries before this index.
     summarized: u64,
+    /// Adds the entries that no export has.
+    archive: Option<Arc<Archive>>,
     /// Where the cluster continues the archive.
     archive_end: Option<Head>,
 }
@@ -61,12 +84,14 @@ impl LogReaders {
         }
         let mut expected = vec![Vec::new(); keys.len()];
         for DomainExpectation { domain, expectation } in expectations {
-            let position = domain.as_deref().map_or(Ok(0), |name| find_domain(&keys, name))?;
+            let position =
+                domain.as_deref().map_or(Ok(0), |name| find_domain(&keys, "--expect", name))?;
             expected[position].push(*expectation);
         }
         let reader = |(key, expected): (&VerifierKey, Vec<Expectation>)| LogReader {
             key: key.clone(),
             summarized: 0,
+            archive: None,
             archive_end: None,
             reader: HistoryReader::new(Verifier::new(Some(key.clone()), expected).with_gaps()),
             log: DomainLog {
@@ -79,14 +104,36 @@ impl LogReaders {
         Ok(Self(keys.into_iter().zip(expected).map(reader).collect()))
     }
 
-    /// `visit` gets the lines of the first log, which count only after [`Self::finish`].
-    pub(crate) fn read_files(
+    /// Lets [`Self::read_history`] read every entry of the first log's archive.
+    pub(crate) fn set_own_archive(&mut self, archive: Arc<Archive>) {
+        self.0[0].archive = Some(archive);
+    }
+
+    /// Like [`Self::set_own_archive`], for the other logs.
+    pub(crate) async fn open_linked(&mut self, archives: &[LinkedArchive]) -> Result<(), CliError> {
+        for LinkedArchive { domain, location } in archives {
+            let keys = Vec::from_iter(self.0[1..].iter().map(|it| &it.key));
+            let reader = find_domain(&keys, "--linked-audit-archive", domain)? + 1;
+            let reader = &mut self.0[reader];
+            reader.archive =
+                Some(open_archive(location, reader.key.clone(), Anchor::Listing).await?);
+        }
+        Ok(())
+    }
+
+    /// Reads the exports, and each archive around them. `visit` gets the parts of the first log, which
+    /// count only after [`Self::finish`].
+    pub(crate) async fn read_history(
         &mut self,
-        paths: &[PathBuf],
-        mut visit: impl FnMut(&Line),
+        exports: &[PathBuf],
+        mut visit: impl FnMut(HistoryPart<'_>),
     ) -> Result<(), CliError> {
         let (mut current, mut parser) = (0, LineParser::default());
-        for path in paths {
+        for path in exports {
+            if let Some(header) = peek_header(path) {
+                self.read_archive(self.select(&header, path)?, header.start.size, &mut visit)
+                    .await?;
+            }
             let read = read_export(path, |bytes| {
                 // The verifier names the defect.
                 let Ok(line) = parser.parse(bytes) else {
@@ -96,7 +143,7 @@ impl LogReaders {
                     current = self.select(header, path)?;
                 }
                 if current == 0 {
-                    visit(&line);
+                    visit(HistoryPart::Line(&line, None));
                 }
                 fold(&mut self.0[current].log, &line);
                 self.0[current].reader.push(&line)
@@ -109,21 +156,45 @@ impl LogReaders {
                 error => error,
             })?;
         }
+        for position in 0..self.0.len() {
+            self.read_archive(position, u64::MAX, &mut visit).await?;
+        }
         Ok(())
     }
 
-    /// Continues the first log with every entry of the archive.
-    pub(crate) async fn read_archive(
+    /// Continues a log with its archive, up to the entry `end`. A summary stands in for a file that is
+    /// gone, because it has every entry that moves a key.
+    async fn read_archive(
         &mut self,
-        archive: &Arc<Archive>,
-        mut visit: impl FnMut(&Line),
+        position: usize,
+        end: u64,
+        mut visit: impl FnMut(HistoryPart<'_>),
     ) -> Result<(), CliError> {
-        let LogReader { reader, log, archive_end, .. } = &mut self.0[0];
-        let reading = reader.read_archive(archive, MissingFiles::Skip, |line, _| {
-            fold(log, line);
-            visit(line);
+        let LogReader { reader, log, summarized, archive, archive_end, .. } = &mut self.0[position];
+        let Some(archive) = archive else { return Ok(()) };
+        let mut last_unread = None;
+        let reading = reader.read_archive(archive, end, MissingFiles::Skip, |part| {
+            match part {
+                HistoryPart::Line(line, _) => fold(log, line),
+                HistoryPart::Verified(_) => last_unread = None,
+                HistoryPart::Unread(summary) => {
+                    log.history.push_summary(summary);
+                    *summarized = summary.link.entries.end;
+                    last_unread = Some(summary.file.clone());
+                }
+            }
+            if position == 0 {
+                visit(part);
+            }
         });
         reading.await?;
+        // An export without entries lets the log end where the summaries do.
+        if let Some(file) = last_unread.filter(|_| end == u64::MAX) {
+            let header = Line::Header(Header { start: file.end, ..file.header });
+            fold(log, &header);
+            reader.push(&header)?;
+            reader.push(&Line::Checkpoint(file.checkpoint))?;
+        }
         *archive_end = reader.verifier.end().cloned();
         Ok(())
     }
@@ -173,7 +244,7 @@ impl LogReaders {
         for LogReader { key, reader, mut log, summarized, .. } in self.0 {
             if has_linked_keys && log.id.is_empty() {
                 return Err(CliError::Usage(format!(
-                    "no export in --history has the audit key of {}; add the export",
+                    "no export in --history has the audit key of {}; add the export, or --linked-audit-archive",
                     key.name()
                 )));
             }
@@ -227,12 +298,12 @@ fn fold(log: &mut DomainLog, line: &Line) {
     }
 }
 
-fn find_domain(keys: &[&VerifierKey], name: &str) -> Result<usize, CliError> {
+fn find_domain(keys: &[&VerifierKey], flag: &str, name: &str) -> Result<usize, CliError> {
     let mut found = (0..keys.len()).filter(|at| domain_name(keys[*at]) == name);
     match (found.next(), found.next()) {
         (Some(position), None) => Ok(position),
         _ => Err(CliError::Usage(format!(
-            "--expect names the domain {name:?}, which must have exactly one of the given audit keys"
+            "{flag} names the domain {name:?}, which must have exactly one of the given audit keys"
         ))),
     }
 }

@@ -2,8 +2,9 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use conclave_analysis::residency::{Page, Part, all_regions, is_complete};
 use conclave_audit::{
     Checkpoint, VerifierKey,
@@ -11,7 +12,7 @@ use conclave_audit::{
 };
 use serde_json::{Value, json};
 
-use super::logs::{DomainExpectation, LogReaders, check_output_path};
+use super::logs::{DomainExpectation, LinkedArchive, LogReaders, check_output_path};
 use crate::{
     app::App,
     error::CliError,
@@ -21,6 +22,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("linked_logs").multiple(true).args(["history", "linked_archives"])))]
 pub(crate) struct ReportArgs {
     #[command(flatten)]
     key: OptionalKeyArg,
@@ -28,9 +30,16 @@ pub(crate) struct ReportArgs {
     /// --offline is given. Also the exports of linked domains, each domain's oldest first.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     history: Vec<PathBuf>,
-    /// The audit key of a linked domain whose exports are in --history; repeat for each domain.
-    #[arg(long = "linked-audit-key", value_name = "KEY", requires = "history")]
+    /// The audit key of a linked domain whose exports or archive are given; repeat for each domain.
+    #[arg(long = "linked-audit-key", value_name = "KEY", requires = "linked_logs")]
     linked_audit_keys: Vec<VerifierKey>,
+    /// The audit archive of the linked domain NAME; repeat for each domain.
+    #[arg(
+        long = "linked-audit-archive",
+        value_name = "NAME=LOCATION",
+        requires = "linked_audit_keys"
+    )]
+    linked_archives: Vec<LinkedArchive>,
     /// Read only the exports and the archive, and call no node.
     #[arg(long)]
     offline: bool,
@@ -49,14 +58,14 @@ pub(super) async fn run(app: &App, args: ReportArgs) -> Result<(), CliError> {
     }
     let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
     let client = if args.offline { None } else { Some(app.client()?) };
-    readers.read_files(&args.history, |_| {})?;
+    readers.open_linked(&args.linked_archives).await?;
     let archive = match &client {
         Some(client) => app.audit_source(client).await?.archive,
         None => app.offline_archive(app.audit_key()?).await?,
     };
     let reads_all = args.offline || !args.history.is_empty() || !args.expect.is_empty();
     match &archive {
-        Some(archive) if reads_all => readers.read_archive(archive, |_| {}).await?,
+        Some(archive) if reads_all => readers.set_own_archive(Arc::clone(archive)),
         Some(archive) => {
             app.wait("reading the archive", readers.read_summaries(archive, |_| {})).await?
         }
@@ -65,6 +74,7 @@ pub(super) async fn run(app: &App, args: ReportArgs) -> Result<(), CliError> {
         }
         None => {}
     }
+    readers.read_history(&args.history, |_| {}).await?;
     if let Some(client) = client {
         app.wait("reading the audit log", readers.read_cluster(&client, |_| {})).await?;
     }

@@ -37,7 +37,7 @@ fn an_emptied_archive_and_a_damaged_file_are_written_again_behind_a_stalled_siem
     site.repair_siem();
     site.wait_until_trimmed(end);
     assert_eq!(site.get(path), intact);
-    site.wait_for_problem("archive-damaged", "has written it again");
+    site.wait_for_problem("archive-damaged", "writes it again");
     site.assert_whole();
 
     // Only the operators can bring back what has left the nodes.
@@ -65,25 +65,16 @@ fn separate_directories_permit_no_trim_under_any_leader() {
     });
     let end = site.fill_segment();
     site.wait_for_problem("archive-blocked", "the nodes may not share");
-    site.wait_for_problem("archive-unreachable", "is missing");
+    site.wait_for_problem("archive-unreachable", "is not the archive");
     let leader = site.cluster.leader();
     site.call(&format!("node drain {leader}"));
     site.call(&format!("node undrain {leader}"));
     site.wait_for_problem("archive-blocked", &format!("{leader} has another archive"));
     assert_eq!(site.call("audit status")["first"], 0);
 
-    for id in ALL {
-        let config = site.cluster.node(id).config.clone();
-        fs::write(
-            &config,
-            fs::read_to_string(&config).unwrap().replace("'own'", &format!("{:?}", site.location)),
-        )
-        .unwrap();
-        fs::create_dir_all(site.path("archive")).unwrap();
-        site.cluster.terminate(id);
-        site.cluster.restart(id);
-        site.cluster.unseal(id);
-    }
+    let shared = format!("{:?}", site.location);
+    ALL.iter().for_each(|id| site.reconfigure(id, |config| config.replace("'own'", &shared)));
+    site.call("audit archive --adopt-location --yes");
     site.wait_until_trimmed(end);
     site.assert_whole();
 }
@@ -96,12 +87,7 @@ fn a_retired_target_is_forgotten_and_a_running_export_outlasts_the_trim() {
     wait_for("a cursor", LONG, || {
         (site.call("audit status")["targets"][1]["acknowledged"].as_u64()? > 0).then_some(())
     });
-    let config = site.cluster.node("n1").config.clone();
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace("\nfiles =", "\n# files ="))
-        .unwrap();
-    site.cluster.terminate("n1");
-    site.cluster.restart("n1");
-    site.cluster.unseal("n1");
+    site.reconfigure("n1", |config| config.replace("\nfiles =", "\n# files ="));
     let [_, end] = [(); 2].map(|()| site.fill_segment());
     site.wait_for_problem("archive-blocked", "--forget-target siem");
 

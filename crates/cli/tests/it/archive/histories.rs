@@ -1,18 +1,15 @@
 //! Joins, restores, truncations and new audit keys.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
-use conclave_audit::archive::{HOUR_MS, MemoryArchive};
-use conclave_proto::audit::{Entry, Outcome};
+use conclave_audit::archive::HOUR_MS;
 use serde_json::Value;
 
 use super::site::ArchiveSite;
 use crate::harness::faults::{self, clock::restart_with_fake_clocks};
 use crate::harness::files::copy_tree;
 use crate::harness::observer::{doctor, problems};
-use crate::harness::{LONG, conclave, json, run, wait_for};
+use crate::harness::{LONG, json, run, wait_for};
 use crate::operations::audit::assert_fails;
 
 const SHARES: &[usize] = &[1, 2, 3];
@@ -100,73 +97,6 @@ fn an_idle_domain_archives_each_hour_which_reveals_a_truncation() {
     site.cluster.unseal("n1");
     assert_eq!(site.call("audit verify")["verified"], true);
     assert_fails(site.with_archive("audit verify"), 5, "the log is truncated");
-}
-
-fn decryption(time_ms: u64) -> Entry {
-    Entry {
-        time_ms,
-        action: "Decrypt".into(),
-        outcome: Outcome::Success.into(),
-        ..Entry::default()
-    }
-}
-
-/// Writes the archive to `dir`, and returns the command that verifies it.
-fn verify_offline(archive: &MemoryArchive, dir: &Path) -> Command {
-    for (path, content) in &archive.files {
-        fs::create_dir_all(dir.join(path).parent().unwrap()).unwrap();
-        fs::write(dir.join(path), content).unwrap();
-    }
-    let mut command = conclave();
-    command
-        .env("CONCLAVE_AUDIT_KEY", archive.header.audit_key.to_string())
-        .env("CONCLAVE_AUDIT_ARCHIVE", dir)
-        .args(["--output", "json", "audit", "verify", "--offline"]);
-    command
-}
-
-#[test]
-fn a_false_summary_a_removed_summary_and_an_unexplained_branch_fail_offline() {
-    let entry = |time_ms| [decryption(time_ms)];
-    let verify = |edit: &dyn Fn(&mut MemoryArchive)| {
-        let mut archive = MemoryArchive::default();
-        archive.append(&entry(1), |_| {});
-        edit(&mut archive);
-        archive.append(&entry(9), |_| {});
-        json(&mut verify_offline(&archive, tempfile::tempdir().unwrap().path()))
-    };
-    assert_eq!(verify(&|_| {}).unwrap()["size"], 2);
-    let false_summary =
-        verify(&|archive| drop(archive.append(&entry(2), |it| it.tallies[0].repeats = 1)));
-    let removed = verify(&|archive| drop(archive.files.remove(&archive.links[0].path())));
-    let truncated = verify(&|archive| {
-        let before = (archive.header.clone(), archive.links.clone());
-        archive.append(&entry(2), |_| {});
-        (archive.header, archive.links) = before;
-    });
-    for (result, words) in
-        [(false_summary, "is false"), (removed, "is missing"), (truncated, "truncated")]
-    {
-        let error = result.unwrap_err();
-        assert!(error.contains(words) && error.contains("VerificationFailed"), "{error}");
-    }
-}
-
-#[test]
-fn an_offline_check_names_the_files_that_it_leaves_out() {
-    let mut archive = MemoryArchive::default();
-    for time_ms in [1, 2] {
-        archive.append(&[decryption(time_ms)], |_| {});
-    }
-    archive.files.remove(&archive.links.last().unwrap().path());
-    let dir = tempfile::tempdir().unwrap();
-    let mut verify = verify_offline(&archive, dir.path());
-    let verified = json(&mut verify).unwrap();
-    assert!(verified["left_out"][0].to_string().contains("the newest file"), "{verified}");
-
-    fs::remove_dir_all(dir.path().join("entries")).unwrap();
-    verify.arg("--partial");
-    assert_fails(verify, 5, "nothing is left to verify");
 }
 
 #[test]

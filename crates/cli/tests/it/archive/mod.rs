@@ -4,7 +4,10 @@
 //! SeaweedFS.
 
 mod answers;
+mod copies;
 mod damage;
 mod histories;
+mod locations;
 mod site;
 mod small_disks;
+mod teams;

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use conclave_archive::ArchiveFiles;
+use conclave_archive::listing::Form;
 use conclave_backup::ArchiveStore;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -89,6 +91,15 @@ impl ArchiveSite {
         site
     }
 
+    /// Restarts a node with another configuration.
+    pub(super) fn reconfigure(&mut self, id: &str, edit: impl FnOnce(String) -> String) {
+        let config = self.cluster.node(id).config.clone();
+        self.cluster.terminate(id);
+        fs::write(&config, edit(fs::read_to_string(&config).unwrap())).unwrap();
+        self.cluster.restart(id);
+        self.cluster.unseal(id);
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -162,8 +173,12 @@ impl ArchiveSite {
     /// The paths of the files in `entries` or `summaries`, oldest first.
     pub(super) fn list(&self, folder: &str) -> Vec<String> {
         let store = self.store();
-        let days = self.runtime.block_on(store.list_days(folder)).unwrap();
-        days.iter().flat_map(|day| self.runtime.block_on(store.list_files(day)).unwrap()).collect()
+        let list = |folder: &str| self.runtime.block_on(store.list(folder)).unwrap();
+        let objects = list(folder).folders.into_iter().flat_map(|day| list(&day).objects);
+        objects
+            .filter(|it| it.form == Form::File && it.path.ends_with("gz"))
+            .map(|it| it.path)
+            .collect()
     }
 
     pub(super) fn get(&self, path: &str) -> Vec<u8> {

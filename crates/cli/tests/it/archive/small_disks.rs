@@ -2,7 +2,12 @@
 
 use std::collections::HashSet;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use conclave_client::RequestId;
 use conclave_faults::Disk;
@@ -15,7 +20,7 @@ use crate::faults::full_disks::{flood, leave_mib, wait_for_finding, wait_for_res
 use crate::harness::faults::{self, count};
 use crate::harness::load::client;
 use crate::harness::traffic::{SEGMENT_ENTRIES, encrypt_often};
-use crate::harness::{LONG, run, wait_for};
+use crate::harness::{LONG, json, run, wait_for};
 
 /// The free space of a new node, beside its reserve and its first files.
 const FREE_MIB: u64 = 224;
@@ -32,14 +37,11 @@ fn shrink_disks(site: &mut ArchiveSite) -> Vec<Disk> {
 /// The KiB of the data directory, of the anonymous memory and of the records.
 fn measure(site: &ArchiveSite, id: &str) -> [u64; 3] {
     let number = |text: &str| text.split_whitespace().next().unwrap().parse().unwrap();
-    // A file may vanish meanwhile, so the exit code does not count.
-    let disk =
-        Command::new("du").arg("-sk").arg(&site.cluster.node(id).data_dir).output().unwrap().stdout;
     let status = fs::read_to_string(format!("/proc/{}/status", site.cluster.pid(id))).unwrap();
     let snapshots = fs::read_dir(site.cluster.domain_dir(id).join("snapshot")).unwrap();
     let records = snapshots.filter_map(|file| Some(file.ok()?.metadata().ok()?.len() >> 10)).max();
     [
-        number(str::from_utf8(&disk).unwrap()),
+        used_kib(&site.cluster.node(id).data_dir),
         number(status.split_once("RssAnon:").unwrap().1),
         records.unwrap_or(0),
     ]
@@ -157,4 +159,83 @@ fn a_long_outage_of_the_archive_ends_in_the_reserve_and_the_cluster_resumes_by_i
     encrypt_often(&site.cluster, &site.key, &ALL, 3, 3);
     assert_eq!(site.call("key describe leaked")["state"], "Disabled");
     site.assert_whole();
+}
+
+#[test]
+#[ignore = "long: sustained load"]
+fn a_node_returns_after_any_part_of_the_window_and_needs_no_more_disk_than_the_others() {
+    const WINDOW_SEGMENTS: u64 = 8;
+    if !faults::ready() {
+        return;
+    }
+    let mut site =
+        ArchiveSite::start_with(3, |_, it| it.replace("local_gib = 0.01", "local_gib = 0.125"));
+    let _disks = site.cluster.move_to_disks(&ALL);
+    for id in ALL {
+        wait_for_reserve(&site.cluster, id);
+        // The planning guide gives twice the window and 2 GiB, of which this leaves a sixteenth.
+        leave_mib(&site.cluster, id, 2 * 16 * WINDOW_SEGMENTS + 128);
+    }
+    let fill = |site: &ArchiveSite, segments| {
+        for _ in 0..segments {
+            site.fill_segment();
+            site.wait_until_trimmed(
+                site.size().saturating_sub((WINDOW_SEGMENTS + 2) * SEGMENT_ENTRIES),
+            );
+        }
+    };
+    fill(&site, WINDOW_SEGMENTS);
+    for segments in [WINDOW_SEGMENTS / 4, WINDOW_SEGMENTS * 3 / 4, 2 * WINDOW_SEGMENTS] {
+        let leader = site.cluster.leader();
+        let away = ALL.into_iter().find(|id| *id != leader).unwrap();
+        let running_kib = AtomicU64::new(used_kib(&site.cluster.node(away).data_dir));
+        site.cluster.kill(away);
+        site.cluster.set_endpoints(&Vec::from_iter(ALL.into_iter().filter(|id| *id != away)));
+        watch_disk(&site, &leader, &running_kib, || fill(&site, segments));
+        site.cluster.restart(away);
+        let returning_kib = AtomicU64::new(0);
+        watch_disk(&site, away, &returning_kib, || {
+            site.cluster.unseal_all(&[away]);
+            encrypt_often(&site.cluster, &site.key, &[away], 3, 1);
+            // Only a node with the whole window answers a search.
+            wait_for("the history", 3 * LONG, || {
+                json(
+                    site.cluster
+                        .cli_at(away)
+                        .args("--output json audit list --limit 1 --timeout 1".split(' ')),
+                )
+                .ok()
+            });
+        });
+        let [running, returning] = [running_kib, returning_kib].map(|kib| kib.into_inner() >> 10);
+        eprintln!(
+            "after {segments} segments: at most {returning} MiB, and {running} MiB while running"
+        );
+        // The newest segment is on the disk twice, beside the old window.
+        assert!(returning <= running + 2 * 16);
+    }
+    ALL.iter().for_each(|id| assert!(!site.cluster.log_of(id).contains("released its reserve")));
+}
+
+/// Raises `peak_kib` to the size of the node's data directory while `work` runs.
+fn watch_disk(site: &ArchiveSite, id: &str, peak_kib: &AtomicU64, work: impl FnOnce()) {
+    let dir = site.cluster.node(id).data_dir.clone();
+    let (stop, stopped) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while stopped.recv_timeout(Duration::from_millis(50))
+                == Err(mpsc::RecvTimeoutError::Timeout)
+            {
+                peak_kib.fetch_max(used_kib(&dir), Ordering::Relaxed);
+            }
+        });
+        let _stop = stop;
+        work();
+    });
+}
+
+fn used_kib(dir: &Path) -> u64 {
+    // A file may vanish meanwhile, so the exit code does not count.
+    let listed = Command::new("du").arg("-sk").arg(dir).output().unwrap().stdout;
+    str::from_utf8(&listed).unwrap().split_whitespace().next().unwrap().parse().unwrap()
 }

@@ -15,3 +15,5 @@ mod replay;
 mod revival;
 mod stored_keys;
 mod two_histories;
+#[cfg(feature = "s3")]
+mod versions;

@@ -1,229 +1,120 @@
-//! What the loops of the archive share: its location, its cursor, and their errors.
+//! What the decisions of the archive need of this node.
 
+use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use conclave_api::error::{RequestError, internal, unavailable};
-use conclave_audit::Head;
+use conclave_api::error::{RequestError, invalid, precondition, unavailable};
+use conclave_archive::Expiry;
+use conclave_archive::keep::{
+    Archivist, Cursor, CursorChange, CursorEdit, Host, KeepError, LINKS_PER_CALL,
+};
+use conclave_audit::Hash;
 use conclave_audit::action::AuditAction;
-use conclave_audit::archive::{ARCHIVE_TARGET, ArchiveDefect, Link};
-use conclave_backup::{ArchiveStore, BackupError, Location, archive_neighbour};
-use conclave_crypto::with_wiped_stack;
-use conclave_proto::audit::{ArchiveState, AuditCursor};
-use conclave_store::{AuditStart, ReadError, View, Write};
+use conclave_audit::archive::{ARCHIVE_TARGET, FileFacts, Link, Summary};
+use conclave_crypto::{Entropy, SystemEntropy, with_wiped_stack};
+use conclave_proto::audit::ArchiveExtract;
+use conclave_proto::peer::{CheckArchiveRequest, CheckArchiveResponse};
+use conclave_seal::RaftId;
+use conclave_store::Write;
+use conclave_transport::call;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
+use tracing::{error, info, warn};
 
-use crate::audit::cursors::{cursor_record, read_cursor};
-use crate::audit::shipping::mount_guard::MountGuard;
-use crate::config::audit_archive::ArchiveSettings;
+use super::files::rebuild_file;
+use crate::archive_location::ArchiveLocation;
+use crate::audit::archive_files::NodeFiles;
+use crate::audit::cursors::{LOG_RESOURCE, cursor_record};
+use crate::audit::read::audit_hash_at;
+use crate::audit::signer::AuditSigner;
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
-use crate::execute::compute_pool::archive_in_pool;
+use crate::execute::compute_pool::{ArchiveUser, archive_in_pool};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
-use crate::hosted::records::Guards;
+use crate::links::leader::is_open_leader;
 use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+
+const SUMMARY_TIMEOUT: Duration = Duration::from_secs(20);
+const FILE_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone)]
 pub(super) struct Archiver {
     pub(super) node: Arc<Node>,
     pub(super) hosted: Arc<HostedDomain>,
-    pub(super) settings: ArchiveSettings,
+    pub(super) location: Arc<ArchiveLocation>,
     /// The cause of this node's last failed write.
     pub(super) write_failure: Arc<Mutex<String>>,
-    mount: Arc<MountGuard>,
-    /// A bucket keeps its connections. A directory is opened anew, because a mount may come or go.
-    bucket: Arc<Mutex<Option<Arc<ArchiveStore>>>>,
 }
 
-/// The archive's cursor and the start of the window, from one state of the records.
-#[derive(Clone)]
-pub(super) struct ArchiveCursor {
-    pub(super) start: AuditStart,
-    /// The chain before the next file.
-    pub(super) head: Head,
-    /// The newest summaries, oldest first.
-    pub(super) links: Vec<Link>,
-    /// The last summaries before the window.
-    pub(super) trimmed: Vec<Link>,
-    /// Without its links.
-    pub(super) state: ArchiveState,
-    guards: Guards,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ArchiveError {
-    #[error(transparent)]
-    Store(#[from] BackupError),
-    #[error(transparent)]
-    Node(#[from] RequestError),
-    #[error("{path} {defect}")]
-    Defect { path: String, defect: ArchiveDefect },
-}
-
-impl ArchiveError {
-    pub(super) fn because(reason: impl Into<String>) -> Self {
-        unavailable(reason.into()).into()
-    }
-
-    /// Leaves the hashes out of the path, because a finding has little room.
-    pub(super) fn defect(path: &str, defect: ArchiveDefect) -> Self {
-        let (folder, name) = path.rsplit_once('/').unwrap_or_default();
-        let range = Vec::from_iter(name.split('-').take(2)).join("-");
-        Self::Defect { path: format!("{folder}/{range}-*"), defect }
+/// A voter's part in the leader's check.
+pub(crate) async fn check_for_leader(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    request: &CheckArchiveRequest,
+) -> Result<CheckArchiveResponse, RequestError> {
+    let links = Link::parse_all(&request.links).ok().filter(|links| links.len() <= LINKS_PER_CALL);
+    let links = links.ok_or_else(|| invalid("the links are malformed"))?;
+    let archiver = Archiver::new(node, hosted)
+        .ok_or_else(|| unavailable("its configuration lacks audit.archive_to"))?;
+    let check = async {
+        let files = archiver.open(false).await?;
+        archiver.archivist(&files).check_for_leader(&links, request.with_entries).await
+    };
+    match check.await {
+        Ok(defect) => Ok(CheckArchiveResponse { defect: defect.unwrap_or_default() }),
+        Err(error) => {
+            warn!(%error, "cannot check the audit archive for the leader");
+            Err(unavailable(error.to_string()))
+        }
     }
 }
 
-impl From<ReadError> for ArchiveError {
-    fn from(error: ReadError) -> Self {
-        Self::Node(error.into())
-    }
+/// Gives this node's location a new identity, and returns it. It counts once the cursor has it.
+pub(crate) async fn prepare_adoption(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+) -> Result<Vec<u8>, RequestError> {
+    let archiver = Archiver::new(node, hosted).ok_or_else(|| {
+        precondition(format!("the configuration of {} lacks audit.archive_to", hosted.name))
+    })?;
+    let add = async { archiver.archivist(&archiver.open(true).await?).add_identity().await };
+    add.await.map_err(|error| precondition(error.to_string()))
 }
 
-impl ArchiveCursor {
-    /// The summary by which a node recognizes the archive.
-    pub(super) fn newest(&self) -> Option<&Link> {
-        self.links.last().filter(|_| !self.state.is_rewound)
-    }
-
-    fn to_write(&self) -> Write {
-        let state = ArchiveState {
-            links: Link::encode_all(&self.links),
-            trimmed: Link::encode_all(&self.trimmed),
-            ..self.state.clone()
-        };
-        let cursor = AuditCursor {
-            target: ARCHIVE_TARGET.to_owned(),
-            next: self.head.size,
-            hash: self.head.hash.to_vec(),
-            frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
-            archive: Some(state),
-            ..AuditCursor::default()
-        };
-        Write::put(cursor_record(ARCHIVE_TARGET), cursor.encode_to_vec())
-    }
+/// The error for a step that has failed on this node.
+pub(super) fn failed(error: impl Display) -> KeepError {
+    KeepError::Node(error.to_string())
 }
 
 impl Archiver {
     /// `None` on a node without `audit.archive_to`.
     pub(super) fn new(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<Self> {
         Some(Self {
-            settings: node.config.audit.archive.clone()?,
+            location: node.archive.clone()?,
             node: Arc::clone(node),
             hosted: Arc::clone(hosted),
             write_failure: Arc::default(),
-            mount: Arc::default(),
-            bucket: Arc::default(),
         })
     }
 
-    pub(super) async fn open(&self, creates: bool) -> Result<Arc<ArchiveStore>, ArchiveError> {
-        let location = &self.settings.to;
-        if let Location::Folder(_) = location {
-            self.check_mount().await?;
-            return Ok(Arc::new(ArchiveStore::connect(location, creates).await?));
-        }
-        if let Some(bucket) = self.bucket.lock().clone() {
-            return Ok(bucket);
-        }
-        let bucket = Arc::new(ArchiveStore::connect(location, false).await?);
-        Ok(Arc::clone(self.bucket.lock().insert(bucket)))
+    pub(super) async fn open(&self, creates: bool) -> Result<NodeFiles, KeepError> {
+        Ok(NodeFiles::open(&self.location, creates, ArchiveUser::Archivist).await?)
     }
 
-    /// Fails if a directory is no longer on the mount where this process has seen it.
-    pub(super) async fn check_mount(&self) -> Result<(), RequestError> {
-        let location @ Location::Folder(path) = &self.settings.to else { return Ok(()) };
-        let mount = Arc::clone(&self.mount);
-        let dir = path.clone();
-        let checked = archive_neighbour(path).call(move || mount.check(&dir)).await;
-        let checked = checked.map_err(std::io::Error::from).flatten();
-        checked.map_err(|error| unavailable(format!("cannot open {location}: {error}")))
+    pub(super) fn archivist<'a>(&'a self, files: &'a NodeFiles) -> Archivist<'a> {
+        Archivist { host: self, files }
     }
 
-    /// Like [`Self::open`], but fails for a location that lacks the cursor's newest summary.
-    pub(super) async fn open_at(
-        &self,
-        cursor: &ArchiveCursor,
-    ) -> Result<Arc<ArchiveStore>, ArchiveError> {
-        let store = self.open(cursor.state.audit_key.is_empty()).await?;
-        match cursor.newest().map(Link::path) {
-            Some(path) if !store.has(&path).await? => {
-                Err(ArchiveError::defect(&path, ArchiveDefect::Missing))
+    /// Words an error for a finding.
+    pub(super) fn describe(&self, error: &KeepError) -> String {
+        match error {
+            KeepError::Defect { .. } | KeepError::Absent { .. } => {
+                format!("in {}, {error}", self.location.settings.to)
             }
-            _ => Ok(store),
-        }
-    }
-
-    /// Words an error for a finding, which every client can read. After a failure of the bucket,
-    /// the next call also loads the trusted certificates again.
-    pub(super) fn note_failure(&self, error: &ArchiveError) -> String {
-        match (error, &self.settings.to) {
-            // A store may quote the signed request in its error.
-            (
-                ArchiveError::Store(BackupError::Storage { verb, .. }),
-                bucket @ Location::S3 { .. },
-            ) => {
-                self.bucket.lock().take();
-                format!("cannot {verb} {bucket}; the log of {} has the reason", self.hosted.name)
-            }
-            (ArchiveError::Defect { .. }, location) => format!("in {location}, {error}"),
             _ => error.to_string(),
-        }
-    }
-
-    pub(super) fn read_cursor(&self) -> Result<ArchiveCursor, RequestError> {
-        let id = cursor_record(ARCHIVE_TARGET);
-        let view = self.hosted.replica.view();
-        let start = view.audit_start()?;
-        let cursor = read_cursor(&view, &id)?.unwrap_or_default();
-        let unreadable = || internal("the cursor of the audit archive is unreadable");
-        let mut state = cursor.archive.unwrap_or_default();
-        let parse =
-            |links: &mut Vec<_>| Link::parse_all(&std::mem::take(links)).map_err(|_| unreadable());
-        // A recovery may have given up entries that the archive lacks. Readers then name the gap.
-        let head = match cursor.next > start.head.size {
-            true => Head::from_parts(cursor.next, &cursor.hash, &cursor.frontier)
-                .map_err(|_| unreadable())?,
-            false => start.head.clone(),
-        };
-        let guards = [id, AuditStart::RECORD].map(|id| (id, view.guard(&id))).into();
-        Ok(ArchiveCursor {
-            start,
-            head,
-            links: parse(&mut state.links)?,
-            trimmed: parse(&mut state.trimmed)?,
-            state,
-            guards,
-        })
-    }
-
-    /// Commits what `edit` makes of the present cursor. `edit` returns false if another loop or
-    /// leader has made it pointless, and runs again after a conflict.
-    pub(super) async fn update_cursor(
-        &self,
-        event: &SystemEvent,
-        edit: impl Fn(&mut ArchiveCursor) -> bool,
-    ) -> Result<(), RequestError> {
-        loop {
-            let before = self.read_cursor()?;
-            let mut cursor = before.clone();
-            if !edit(&mut cursor) {
-                return Err(unavailable("the cursor of the archive has moved meanwhile"));
-            }
-            let mut writes = vec![cursor.to_write()];
-            writes.extend((cursor.start != before.start).then(|| cursor.start.to_write()));
-            match commit_event_without_retry(&self.hosted, event, &writes, cursor.guards).await {
-                Ok(revision) => {
-                    return wait_applied(
-                        &self.hosted,
-                        revision.log_index.0,
-                        Instant::now() + COMMIT_TIMEOUT,
-                    )
-                    .await;
-                }
-                Err(_) if self.read_cursor()?.guards != before.guards => {}
-                Err(error) => return Err(error),
-            }
         }
     }
 
@@ -233,10 +124,7 @@ impl Archiver {
         work: impl FnOnce(&HostedDomain) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         let hosted = Arc::clone(&self.hosted);
-        archive_in_pool(self.hosted.accounts.holder(ARCHIVE_TARGET), move || {
-            with_wiped_stack(|| work(&hosted))
-        })
-        .await
+        archive_in_pool(ArchiveUser::Archivist, move || with_wiped_stack(|| work(&hosted))).await
     }
 
     /// The first index and the bytes of each segment of the window, oldest first.
@@ -246,15 +134,168 @@ impl Archiver {
         segments.retain(|(first, _)| *first >= start);
         Ok(segments)
     }
+
+    async fn commit(&self, event: &SystemEvent, edit: &CursorEdit<'_>) -> Result<(), RequestError> {
+        let hosted = &self.hosted;
+        loop {
+            let (before, guards) = hosted.read_archive_cursor()?;
+            let mut cursor = before.clone();
+            let is_wanted = edit(&mut cursor);
+            let trims = cursor.start != before.start;
+            if !is_wanted || trims && !is_open_leader(hosted) {
+                return Err(unavailable("the cursor of the archive has moved meanwhile"));
+            }
+            let record = cursor.to_record().encode_to_vec();
+            let mut writes = vec![Write::put(cursor_record(ARCHIVE_TARGET), record)];
+            writes.extend(trims.then(|| cursor.start.to_write()));
+            match commit_event_without_retry(hosted, event, &writes, guards.clone()).await {
+                Ok(revision) => {
+                    let deadline = Instant::now() + COMMIT_TIMEOUT;
+                    return wait_applied(hosted, revision.log_index.0, deadline).await;
+                }
+                Err(_) if hosted.read_archive_cursor()?.1 != guards => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The audit entry for a change of the cursor.
+    fn to_event(&self, change: &CursorChange) -> SystemEvent {
+        let location = self.location.settings.to.to_string();
+        let mut event = SystemEvent {
+            action: AuditAction::ShipAudit.name(),
+            resources: vec![format!("audit-target/{ARCHIVE_TARGET}")],
+            ..SystemEvent::default()
+        };
+        match change {
+            CursorChange::Written(link) => {
+                let next = link.entries.end.to_string();
+                event.parameters = vec![("next", next), ("summary", hex::encode(link.sha256))];
+            }
+            CursorChange::Adopted(identity) => {
+                event.parameters = vec![("identity", hex::encode(identity)), ("archive", location)];
+            }
+            CursorChange::Damaged(damage) => event.refused.clone_from(damage),
+            CursorChange::Renewed(path) => {
+                event.refused = format!("{path} is expired or missing. The leader writes it again");
+            }
+            CursorChange::Trimmed { segments, first, start, expired } => {
+                event.action = AuditAction::ArchiveAudit.name();
+                event.resources = vec![LOG_RESOURCE.to_owned()];
+                event.parameters = vec![
+                    ("first", first.to_string()),
+                    ("end", start.head.size.to_string()),
+                    ("segments", format!("{}-{}", segments.start, segments.end - 1)),
+                    ("root", hex::encode(start.head.root())),
+                    ("archive", location),
+                ];
+                event.parameters.extend((*expired > 0).then(|| ("expired", expired.to_string())));
+            }
+        }
+        event
+    }
+
+    fn log(&self, change: &CursorChange) {
+        let location = &self.location.settings.to;
+        match change {
+            CursorChange::Written(_) | CursorChange::Adopted(_) => {}
+            CursorChange::Damaged(damage) => {
+                error!(%location, damage, "the audit archive is damaged; check the storage");
+            }
+            CursorChange::Renewed(path) => {
+                warn!(%location, path, "writing an old file of the audit archive again; if a rule has expired it, set audit.archive_expires_days");
+            }
+            CursorChange::Trimmed { first, start, expired, .. } => {
+                info!(
+                    first,
+                    end = start.head.size,
+                    expired,
+                    "trimmed the audit log; the archive has these entries, unless they have expired"
+                );
+            }
+        }
+    }
 }
 
-/// The entry for a move of the cursor.
-pub(super) fn cursor_event(parameters: Vec<(&'static str, String)>) -> SystemEvent {
-    let resources = vec![format!("audit-target/{ARCHIVE_TARGET}")];
-    SystemEvent {
-        action: AuditAction::ShipAudit.name(),
-        resources,
-        parameters,
-        ..SystemEvent::default()
+impl Host for Archiver {
+    fn expiry(&self) -> Expiry {
+        let now_ms = self.hosted.replica.view().state().time().0;
+        Expiry { days: self.location.settings.expires_days, now_ms }
+    }
+
+    fn read_cursor(&self) -> Result<Cursor, KeepError> {
+        Ok(self.hosted.read_archive_cursor().map_err(failed)?.0)
+    }
+
+    fn update_cursor<'a>(
+        &'a self,
+        change: CursorChange,
+        edit: &'a CursorEdit<'a>,
+    ) -> BoxFuture<'a, Result<(), KeepError>> {
+        Box::pin(async move {
+            self.commit(&self.to_event(&change), edit).await.map_err(failed)?;
+            self.log(&change);
+            Ok(())
+        })
+    }
+
+    fn hash_at(&self, size: u64) -> BoxFuture<'_, Result<Hash, KeepError>> {
+        Box::pin(async move {
+            let hash = audit_hash_at(&self.hosted, size).await.map_err(failed)?;
+            hash.try_into().map_err(|_| failed("a hash of the audit log is malformed"))
+        })
+    }
+
+    fn rebuild_file(&self, facts: FileFacts) -> BoxFuture<'_, Result<Vec<u8>, KeepError>> {
+        let rebuilding = self.compute(move |hosted| rebuild_file(hosted, &facts));
+        Box::pin(async { rebuilding.await.flatten().map_err(failed) })
+    }
+
+    fn sign_summary(
+        &self,
+        earlier: Vec<Link>,
+        file: FileFacts,
+        extract: ArchiveExtract,
+    ) -> BoxFuture<'_, Result<(Link, Vec<u8>), KeepError>> {
+        let days = self.location.settings.expires_days;
+        let signing = self.compute(move |hosted| {
+            let encode =
+                |key: &_| Summary::encode(&hosted.name, &earlier, &file, extract, days, key);
+            AuditSigner::current(hosted)?.sign(hosted, encode)
+        });
+        Box::pin(async { signing.await.flatten().map_err(failed) })
+    }
+
+    fn other_voters(&self) -> Result<Vec<String>, KeepError> {
+        let roster = self.hosted.roster().map_err(failed)?;
+        let others = roster.voters().iter().filter(|it| it.raft_id != self.hosted.raft_id().0);
+        Ok(others.map(|voter| voter.name.clone()).collect())
+    }
+
+    fn ask_voter<'a>(
+        &'a self,
+        name: &'a str,
+        links: &'a [Link],
+        with_entries: bool,
+    ) -> BoxFuture<'a, Result<Option<String>, KeepError>> {
+        let asking = async move {
+            let roster = self.hosted.roster()?;
+            let voter = roster.voters().iter().find(|voter| voter.name == name);
+            let voter = voter.ok_or_else(|| unavailable("it is no voter any more"))?;
+            let to = Some((self.hosted.domain_id(), RaftId(voter.raft_id)));
+            let mut client = self.node.dialer.client(name, &voter.peer, to, RequiredProof::Open)?;
+            let limit =
+                if with_entries { FILE_TIMEOUT * links.len() as u32 } else { SUMMARY_TIMEOUT };
+            let request = CheckArchiveRequest { links: Link::encode_all(links), with_entries };
+            let defect = call(limit, client.check_archive(request)).await?.defect;
+            Ok::<_, RequestError>(Some(defect).filter(|defect| !defect.is_empty()))
+        };
+        Box::pin(async { asking.await.map_err(|error| KeepError::Node(error.message)) })
+    }
+
+    fn new_identity(&self) -> Vec<u8> {
+        let mut identity = vec![0; 16];
+        SystemEntropy.fill(&mut identity);
+        identity
     }
 }

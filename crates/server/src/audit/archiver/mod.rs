@@ -1,14 +1,13 @@
 //! The log archives itself: the leader writes it to `audit.archive_to`, and the nodes keep a *window*.
+//! `conclave_archive::keep` has the decisions, and these loops say when they are due.
 //!
-//! - `write`: the leader adds a file for each segment and hour, and moves the archive's cursor.
-//! - `trim`: the leader removes the oldest segments once the window is full.
-//! - `reread`: before that, the leader and a second voter verify the files, and the leader repairs them.
+//! - `write`: the leader adds a file for each segment and hour.
+//! - `trim`: the leader removes the oldest segments once the window is full, and scrubs in between.
 //! - `watch`: every node reports what would stop the archive.
-//!
-//! The records hold all that these loops trust. Nothing else in a node reads the archive.
+//! - `context`: the records, the log and the peers, as those decisions need them.
 
 mod context;
-mod reread;
+mod files;
 mod trim;
 mod watch;
 mod write;
@@ -16,7 +15,7 @@ mod write;
 use std::sync::Arc;
 
 use self::context::Archiver;
-pub(crate) use self::reread::check_for_leader;
+pub(crate) use self::context::{check_for_leader, prepare_adoption};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::tasks::Tasks;

@@ -3,17 +3,14 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use conclave_audit::action::AuditAction;
-use conclave_audit::archive::Link;
-use conclave_input::time::DAY_MS;
+use conclave_api::error::{RequestError, unavailable};
+use conclave_archive::keep::{Host, KeepError, Scrub, find_goal};
 use conclave_store::{AuditStart, View, public};
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
-use super::context::{ArchiveCursor, ArchiveError, Archiver};
-use super::reread::last_links_before;
+use super::context::{Archiver, failed};
 use super::watch::LOOK_INTERVAL;
-use crate::audit::archive::{RESOURCE, Removable, backup_limit};
-use crate::execute::system_events::SystemEvent;
+use crate::audit::limits::{backup_limit, find_full_segments, limit_to_cursors};
 use crate::findings::FindingKind;
 use crate::links::leader::is_open_leader;
 
@@ -27,8 +24,6 @@ const SEGMENTS_PER_STEP: usize = 64;
 const BACKUP_REQUEST_INTERVAL: Duration = Duration::from_secs(300);
 /// A full file every ten minutes.
 const SCRUBBED_ENTRIES_PER_SECOND: u64 = 100;
-/// A lifecycle rule may have expired an older file, which is then written again only for its trim.
-const SCRUBBED_AGE_MS_MAX: u64 = 30 * DAY_MS;
 
 /// Lasts while this node leads.
 #[derive(Default)]
@@ -38,10 +33,7 @@ struct WindowKeeper {
     blocked_since: Option<Instant>,
     logged_cause: String,
     backup_requested: Option<Instant>,
-    /// The rest of the scrub's pass, oldest first.
-    unscrubbed: Vec<Link>,
-    /// The last damage that the pass knows of. After a later one, its links may be void.
-    scrubbed_damage_ms: u64,
+    scrub: Scrub,
     next_look: Option<Instant>,
     next_scrub: Option<Instant>,
 }
@@ -62,77 +54,43 @@ pub(super) async fn keep_window(archiver: Archiver) {
         if let Err(error) = keeper.scrub(&archiver).await {
             // The other loops report a location that is down.
             debug!(%error, "cannot scrub the audit archive");
-            keeper.unscrubbed.clear();
         }
     }
 }
 
 impl WindowKeeper {
     /// Takes one step towards nine tenths of the window, once the log has exceeded it.
-    async fn trim(&mut self, archiver: &Archiver) -> Result<(), ArchiveError> {
-        let hosted = &archiver.hosted;
-        self.goal = self.goal.max(find_goal(&archiver.window()?, archiver.settings.window_bytes));
+    async fn trim(&mut self, archiver: &Archiver) -> Result<(), KeepError> {
         let cursor = archiver.read_cursor()?;
-        let first = cursor.start.head.size;
-        if self.goal <= first {
-            self.want_backup(archiver, false);
+        let Some(start) = self.find_start(archiver, &cursor.start).await.map_err(failed)? else {
             return Ok(());
+        };
+        archiver.archivist(&archiver.open(false).await?).trim(&cursor, &start).await
+    }
+
+    /// The start of the window after the next step. `None` while the log fits.
+    async fn find_start(
+        &mut self,
+        archiver: &Archiver,
+        present: &AuditStart,
+    ) -> Result<Option<AuditStart>, RequestError> {
+        let hosted = &archiver.hosted;
+        let window_bytes = archiver.location.settings.window_bytes;
+        self.goal = self.goal.max(find_goal(&archiver.window()?, window_bytes));
+        if self.goal <= present.head.size {
+            self.want_backup(archiver, false);
+            return Ok(None);
         }
         hosted.require_complete_history()?;
-        let (segment, end) = self.find_step(archiver, &cursor.start)?;
+        let (segment, _) = self.find_step(archiver, present)?;
         if let Some(survey) = hosted.find_too_few_copies(hosted.roster()?.voters()).await {
-            return Err(ArchiveError::because(format!(
+            return Err(unavailable(format!(
                 "no majority of the voters has the complete, verified audit history: {survey}"
             )));
         }
         let head = hosted.replica.audit_head_before(segment);
-        let start = AuditStart {
-            segment,
-            head: head.ok_or_else(|| {
-                ArchiveError::because("this node has yet to verify its audit log")
-            })?,
-        };
-
-        let store = archiver.open(false).await?;
-        let mut links = archiver.read_links(&store, &cursor).await?;
-        let trimmed = last_links_before(&cursor.trimmed, &links, end);
-        links.retain(|link| first < link.entries.end && link.entries.start < end);
-        let reached = links
-            .iter()
-            .try_fold(first, |next, link| (link.entries.start == next).then_some(link.entries.end));
-        if reached != Some(end) {
-            return Err(ArchiveError::because(format!(
-                "the archive's files do not cover the entries {first} to {}",
-                end - 1
-            )));
-        }
-        archiver.reread_with_second_voter(&store, &links).await?;
-        let parameters = vec![
-            ("first", first.to_string()),
-            ("end", end.to_string()),
-            ("segments", format!("{}-{}", cursor.start.segment, segment - 1)),
-            ("root", hex::encode(start.head.root())),
-            ("archive", archiver.settings.to.to_string()),
-        ];
-        let action = AuditAction::ArchiveAudit.name();
-        let event = SystemEvent {
-            action,
-            resources: vec![RESOURCE.to_owned()],
-            parameters,
-            ..SystemEvent::default()
-        };
-        let advance = |present: &mut ArchiveCursor| {
-            // After any damage, the next step reads the files again.
-            let is_unmoved = present.start == cursor.start
-                && present.state.damage_ms == cursor.state.damage_ms
-                && present.head.size >= end;
-            present.start = start.clone();
-            present.trimmed.clone_from(&trimmed);
-            is_unmoved && is_open_leader(hosted)
-        };
-        archiver.update_cursor(&event, advance).await?;
-        info!(first, end, "trimmed the audit log; the archive has these entries");
-        Ok(())
+        let head = head.ok_or_else(|| unavailable("this node has yet to verify its audit log"))?;
+        Ok(Some(AuditStart { segment, head }))
     }
 
     /// The number and the first index of the segment that the next step makes the oldest.
@@ -140,11 +98,11 @@ impl WindowKeeper {
         &mut self,
         archiver: &Archiver,
         start: &AuditStart,
-    ) -> Result<(u64, u64), ArchiveError> {
+    ) -> Result<(u64, u64), RequestError> {
         let hosted = &archiver.hosted;
-        let mut removable = Removable::after(hosted, start);
+        let mut removable = find_full_segments(hosted, start);
         removable.limit_to(self.goal, String::new());
-        removable.limit_to_cursors(hosted, &archiver.node.config.audit, &[])?;
+        limit_to_cursors(&mut removable, hosted, &archiver.node.config.audit, &[])?;
         let backups = hosted.public_record(&public::VERIFIED_BACKUPS)?.unwrap_or_default();
         let limit = backup_limit(&backups, hosted.roster()?.last_recovery());
         let (backed_up, reason) =
@@ -155,7 +113,7 @@ impl WindowKeeper {
         );
         removable.limit_to(backed_up, reason);
         removable.starts.truncate(SEGMENTS_PER_STEP);
-        removable.starts.pop().ok_or_else(|| ArchiveError::because(removable.limit))
+        removable.starts.pop().ok_or_else(|| unavailable(removable.limit))
     }
 
     fn want_backup(&mut self, archiver: &Archiver, is_wanted: bool) {
@@ -176,13 +134,13 @@ impl WindowKeeper {
         }
     }
 
-    fn report(&mut self, archiver: &Archiver, failure: Option<ArchiveError>) {
+    fn report(&mut self, archiver: &Archiver, failure: Option<KeepError>) {
         let Some(error) = failure else {
             self.blocked_since = None;
             self.logged_cause.clear();
             return archiver.node.findings.clear(FindingKind::ArchiveBlocked, "");
         };
-        let cause = archiver.note_failure(&error);
+        let cause = archiver.describe(&error);
         if self.blocked_since.get_or_insert_with(Instant::now).elapsed() >= BLOCKED_TIME_MAX {
             archiver.node.findings.raise(FindingKind::ArchiveBlocked, "", &cause);
             if self.logged_cause != cause {
@@ -192,70 +150,23 @@ impl WindowKeeper {
         }
     }
 
-    /// Looks for the newest summary, and now and then rereads one file. A small domain may take
-    /// years to fill its window, and must learn of damage sooner.
-    async fn scrub(&mut self, archiver: &Archiver) -> Result<(), ArchiveError> {
+    /// Looks for the newest summary, and now and then rereads one file.
+    async fn scrub(&mut self, archiver: &Archiver) -> Result<(), KeepError> {
         let now = Instant::now();
         if self.next_look.is_some_and(|due| now < due) {
             return Ok(());
         }
         self.next_look = Some(now + LOOK_INTERVAL);
-        let cursor = archiver.read_cursor()?;
-        let Some(newest) = cursor.newest() else { return Ok(()) };
-        let store = archiver.open(false).await?;
-        if !store.has(&newest.path()).await? {
-            archiver.read_summary_or_rewind(&store, newest).await?;
-        }
-        if self.next_scrub.is_some_and(|due| now < due) {
+        if archiver.read_cursor()?.newest().is_none() {
             return Ok(());
         }
-        if self.unscrubbed.is_empty() || self.scrubbed_damage_ms != cursor.state.damage_ms {
-            self.unscrubbed = archiver.read_links(&store, &cursor).await?;
-            self.scrubbed_damage_ms = cursor.state.damage_ms;
+        let files = archiver.open(false).await?;
+        Scrub::look(archiver.archivist(&files)).await?;
+        if self.next_scrub.is_none_or(|due| due <= now) {
+            let entries = self.scrub.reread_next(archiver.archivist(&files)).await?;
+            self.next_scrub =
+                Some(now + Duration::from_secs(entries / SCRUBBED_ENTRIES_PER_SECOND));
         }
-        let since_ms = newest.last_ms.saturating_sub(SCRUBBED_AGE_MS_MAX);
-        self.unscrubbed.retain(|link| {
-            link.entries.start >= cursor.start.head.size && link.last_ms >= since_ms
-        });
-        let Some(link) = self.unscrubbed.pop() else { return Ok(()) };
-        self.next_scrub = Some(
-            now + Duration::from_secs(
-                (link.entries.end - link.entries.start) / SCRUBBED_ENTRIES_PER_SECOND,
-            ),
-        );
-        archiver
-            .check_and_repair(&store, &archiver.read_summary_or_rewind(&store, &link).await?)
-            .await?;
-        self.scrubbed_damage_ms = archiver.read_cursor()?.state.damage_ms;
         Ok(())
-    }
-}
-
-/// The first entry that stays after a trim, or 0 if the `segments` fit. The newest one always stays.
-fn find_goal(segments: &[(u64, u64)], window_bytes: u64) -> u64 {
-    let mut kept_bytes: u64 = segments.iter().map(|(_, bytes)| bytes).sum();
-    if kept_bytes <= window_bytes {
-        return 0;
-    }
-    for (first, bytes) in segments {
-        if kept_bytes <= window_bytes / 10 * 9 || kept_bytes == *bytes {
-            return *first;
-        }
-        kept_bytes -= bytes;
-    }
-    0
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_window_loses_its_oldest_tenth_and_never_its_newest_segment() {
-        let segments = |count| Vec::from_iter((0..count).map(|number| (number * 7, 10)));
-        assert_eq!(find_goal(&segments(100), 1_000), 0);
-        assert_eq!(find_goal(&segments(101), 1_000), 11 * 7);
-        assert_eq!(find_goal(&segments(300), 1_000), 210 * 7);
-        assert_eq!(find_goal(&segments(3), 5), 2 * 7);
     }
 }

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use conclave_api::error::RequestError;
+use conclave_archive::keep::{Cursor, Host, KeepError};
+use conclave_audit::Utc;
 use conclave_audit::archive::ARCHIVE_TARGET;
 use conclave_input::time::DAY_MS;
-use conclave_store::View;
 use conclave_store::limits::SEGMENT_BYTES;
 use tracing::{debug, warn};
 
-use super::context::{ArchiveCursor, Archiver};
+use super::context::Archiver;
 use super::write::FileSchedule;
-use crate::audit::cursors::cursor_record;
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 
@@ -26,10 +25,13 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const FAILING_TIME_MAX: Duration = Duration::from_secs(10);
 /// The limit without a known cause. A new leader first reads the requests of two minutes.
 const WAITING_TIME_MAX: Duration = Duration::from_secs(180);
+/// How long the finding about a renewed file lasts.
+const RENEWAL_WARNING_MS: u64 = 7 * DAY_MS;
 
 /// For a node without `audit.archive_to`.
 pub(super) async fn report_missing_setting((findings, hosted): (Findings, Arc<HostedDomain>)) {
-    let has_archive = hosted.replica.view().digest(&cursor_record(ARCHIVE_TARGET)).is_some();
+    let cursors = hosted.shipping_cursors([]).unwrap_or_default();
+    let has_archive = cursors.iter().any(|cursor| cursor.target == ARCHIVE_TARGET);
     let problem = has_archive.then_some(
         "the domain has an archive, but this node's configuration lacks audit.archive_to",
     );
@@ -39,18 +41,21 @@ pub(super) async fn report_missing_setting((findings, hosted): (Findings, Arc<Ho
 pub(super) async fn look_at_location(archiver: Archiver) {
     let findings = &archiver.node.findings;
     // An unreadable record has its own finding, and a sealed node may have an outdated one.
-    let cursor =
-        archiver.read_cursor().ok().filter(|it| it.newest().is_some() && archiver.hosted.is_open());
+    let cursor = archiver
+        .read_cursor()
+        .ok()
+        .filter(|it| !it.takes_any_location() && archiver.hosted.is_open());
     let Some(cursor) = cursor else { return findings.clear(FindingKind::ArchiveUnreachable, "") };
-    let problem = match tokio::time::timeout(LOOK_TIMEOUT, archiver.open_at(&cursor)).await {
-        Ok(Ok(_)) => None,
+    let look = async { cursor.check_location(&archiver.open(false).await?).await };
+    let problem = match tokio::time::timeout(LOOK_TIMEOUT, look).await {
+        Ok(Ok(())) => None,
         Ok(Err(error)) => {
             if findings.subjects(FindingKind::ArchiveUnreachable).is_empty() {
                 warn!(%error, "this node does not see the audit archive");
             }
-            Some(archiver.note_failure(&error))
+            Some(archiver.describe(&error))
         }
-        Err(_) => Some(format!("{} does not answer", archiver.settings.to)),
+        Err(_) => Some(format!("{} does not answer", archiver.location.settings.to)),
     };
     findings.set(FindingKind::ArchiveUnreachable, "", problem);
 }
@@ -74,18 +79,23 @@ struct ArchiveWatcher {
 }
 
 impl ArchiveWatcher {
-    async fn report(&mut self, archiver: &Archiver) -> Result<(), RequestError> {
-        let Archiver { node, hosted, settings, .. } = archiver;
+    async fn report(&mut self, archiver: &Archiver) -> Result<(), KeepError> {
+        let Archiver { node, hosted, location, .. } = archiver;
+        let settings = &location.settings;
         let findings = &node.findings;
         let cursor = archiver.read_cursor()?;
         let is_recent = hosted.best_time_ms().abs_diff(cursor.state.damage_ms) < DAY_MS;
         findings.set(FindingKind::ArchiveDamaged, "", is_recent.then_some(&cursor.state.damage));
+        let is_unstated = settings.expires_days.is_none()
+            && hosted.best_time_ms().abs_diff(cursor.state.renewed_ms) < RENEWAL_WARNING_MS;
+        let renewal = is_unstated.then(|| format!("last at {}", Utc(cursor.state.renewed_ms)));
+        findings.set(FindingKind::ArchiveExpiryUnknown, "", renewal);
         let stall = self.find_stall(archiver, &cursor).await;
         findings.set(FindingKind::ShippingStalled, ARCHIVE_TARGET, stall.as_ref());
 
-        // A node that installs a snapshot keeps its old window until it has the new one.
+        // The log exceeds the window while a trim waits for a backup.
         let reserve = hosted.replica.reserve();
-        let needed = settings.window_bytes + settings.window_bytes.max(reserve.needed_free_bytes());
+        let needed = settings.window_bytes / 4 * 5 + reserve.needed_free_bytes();
         let on_disk: u64 =
             hosted.replica.audit_segment_sizes().iter().map(|(_, bytes)| bytes).sum();
         let room = reserve.free_bytes.saturating_add(on_disk);
@@ -109,7 +119,7 @@ impl ArchiveWatcher {
         Ok(())
     }
 
-    async fn find_stall(&mut self, archiver: &Archiver, cursor: &ArchiveCursor) -> Option<String> {
+    async fn find_stall(&mut self, archiver: &Archiver, cursor: &Cursor) -> Option<String> {
         let hosted = &archiver.hosted;
         let next = cursor.head.size;
         let is_serving = hosted.is_open() && hosted.replica.has_quorum();

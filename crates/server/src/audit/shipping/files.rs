@@ -19,8 +19,8 @@ use conclave_neighbour::Neighbour;
 use rustix::fs::OFlags;
 use tracing::warn;
 
-use super::mount_guard::MountGuard;
 use crate::config::audit::FileSettings;
+use crate::mount_guard::MountGuard;
 
 /// Events name keys, principals and addresses. The group is for the log shipper.
 const FILE_MODE: u32 = 0o640;

@@ -9,7 +9,6 @@
 
 mod batch;
 mod files;
-pub(super) mod mount_guard;
 mod stall;
 mod syslog;
 

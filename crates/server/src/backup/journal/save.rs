@@ -12,7 +12,7 @@
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_backup::{BackupError, Location, Manifest, Repository};
+use conclave_backup::{BackupError, Manifest, Repository};
 use conclave_history::{Batch, JournalTerms, LeaderState};
 use conclave_kms::journal::JournalMode;
 use conclave_proto::record::ConfirmedObject;
@@ -120,8 +120,6 @@ struct Saver<'a> {
     host: &'a DomainHost,
     /// `None` without `[backup]`.
     access: Option<RepositoryAccess<'a>>,
-    /// An open bucket, which keeps its connections.
-    bucket: Option<Repository>,
     base: Option<Base>,
     /// The next round goes on after this marker, so that no key starves.
     after: Option<RecordId>,
@@ -137,7 +135,7 @@ impl<'a> Saver<'a> {
     fn new(host: &'a DomainHost) -> Self {
         let schedule = host.node.config.backup.as_ref();
         let access = schedule.map(|schedule| RepositoryAccess::new(&host.hosted, &schedule.to));
-        Self { host, access, bucket: None, base: None, after: None, has_logged_failure: false }
+        Self { host, access, base: None, after: None, has_logged_failure: false }
     }
 
     /// Runs a round. A silent store fails only after a long timeout, so the finding comes earlier.
@@ -166,7 +164,7 @@ impl<'a> Saver<'a> {
         forget_saved_changes(hosted)?;
         let after = self.after.take();
         let Some(batch) = read_batch(hosted, after.as_ref())? else {
-            self.bucket = None;
+            self.access.iter().for_each(RepositoryAccess::close);
             self.base = None;
             hosted.journal.set_wants_backup(false);
             return Ok(Some(NextRound::After(IDLE_INTERVAL)));
@@ -180,15 +178,12 @@ impl<'a> Saver<'a> {
             hosted.journal.set_wants_backup(!batch.is_base_recorded);
             return Ok(Some(after.map_or(NextRound::AtChange, |_| NextRound::AtOnce)));
         }
-        let is_bucket = matches!(access.location, Location::S3 { .. });
-        let opened = access.open(self.bucket.take()).await;
+        let opened = access.open().await;
         let repository = opened.inspect_err(|_| hosted.journal.set_wants_backup(false))?;
         let saved = self.save(&repository, base, batch).await;
-        // A folder is opened for each round, because it may have been mounted again. A bucket is
-        // opened after each failure, because its CA bundle may have changed.
-        match saved {
-            Err(SaveError::Repository(_)) => hosted.journal.set_wants_backup(false),
-            _ => self.bucket = is_bucket.then_some(repository),
+        if let Err(SaveError::Repository(_)) = saved {
+            hosted.journal.set_wants_backup(false);
+            self.access.iter().for_each(RepositoryAccess::close);
         }
         saved
     }

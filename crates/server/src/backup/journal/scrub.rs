@@ -28,6 +28,10 @@ const PAUSE_MIN: Duration = Duration::from_secs(30);
 /// A longer pause keeps the average load at this rate, or at one object per second.
 const BYTES_PER_SECOND: u64 = 16 << 10;
 const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
+/// So many passes in a row take ten minutes.
+const FAILURES_MAX: u32 = 20;
+
+const JOB: &str = "repository scrub";
 
 pub(crate) async fn scrub_repository(DomainHost { node, hosted }: DomainHost) {
     let Some(schedule) = &node.config.backup else { return };
@@ -36,6 +40,7 @@ pub(crate) async fn scrub_repository(DomainHost { node, hosted }: DomainHost) {
     let mut next_pass = Instant::now();
     let mut is_healing = false;
     let mut was_suspect = false;
+    let mut failures = 0;
     // The pause after a failed pass. It grows, because each find costs a backup.
     let mut retry_after = PAUSE_MIN;
     loop {
@@ -44,6 +49,7 @@ pub(crate) async fn scrub_repository(DomainHost { node, hosted }: DomainHost) {
         let Ok(base) = read_base_index(&hosted) else { continue };
         let Some(base) = base else {
             node.findings.clear(FindingKind::JournalDamaged, "");
+            node.findings.clear(FindingKind::JobFailing, JOB);
             next_pass = Instant::now();
             continue;
         };
@@ -56,7 +62,12 @@ pub(crate) async fn scrub_repository(DomainHost { node, hosted }: DomainHost) {
             continue;
         }
         is_healing &= !is_healed;
-        let pause = match scrub_twice(&hosted, &access).await {
+        let scrubbed = scrub_twice(&hosted, &access).await;
+        // A store that fails on one file for ever must not look like a busy one.
+        failures = if scrubbed.is_ok() { 0 } else { failures + 1 };
+        let failing = (failures >= FAILURES_MAX).then(|| format!("cannot read {}", schedule.to));
+        node.findings.set(FindingKind::JobFailing, JOB, failing);
+        let pause = match scrubbed {
             Ok(Ok(read)) => {
                 node.findings.clear(FindingKind::JournalDamaged, "");
                 retry_after = PAUSE_MIN;
@@ -84,6 +95,7 @@ pub(crate) async fn scrub_repository(DomainHost { node, hosted }: DomainHost) {
             Err(error) => {
                 // The other loops report a repository that is down.
                 debug!(%error, "cannot scrub the backup repository");
+                access.close();
                 PAUSE_MIN
             }
         };
@@ -106,7 +118,7 @@ fn read_base_index(hosted: &HostedDomain) -> Result<Option<u64>, ReadError> {
     }
 }
 
-/// A retention or an outage during a pass looks like damage, so only a repeated find counts.
+/// A retention during a pass looks like damage, so only a repeated find counts.
 async fn scrub_twice(
     hosted: &HostedDomain,
     access: &RepositoryAccess<'_>,

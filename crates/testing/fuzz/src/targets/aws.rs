@@ -2,7 +2,7 @@
 //! imported private keys, and the credentials and key names of the seal `kms`.
 
 use conclave_aws::sigv4::Signature;
-use conclave_backup::s3_xml::{StoreError, without_foreign_objects};
+use conclave_backup::s3_xml::{ListedKeys, StoreError, VersionsPage, without_foreign_objects};
 use conclave_crypto::{Key, ber};
 use conclave_envelope::{Context, Decryptor, EncryptedDataKey, encrypt};
 use conclave_remote_kms::{AwsCredentials, ServiceUrl};
@@ -122,7 +122,10 @@ fn s3_response(input: &[u8]) -> bool {
     let listing = without_foreign_objects(input);
     let input_len = String::from_utf8_lossy(input).len();
     assert!(listing.as_ref().is_none_or(|listing| listing.len() <= input_len));
-    listing.is_some() || !code.is_empty()
+    let ListedKeys { objects, folders } = ListedKeys::parse(input);
+    let keys = objects.into_iter().map(|(key, _)| key).chain(folders);
+    assert!(keys.map(|key| key.len()).sum::<usize>() <= 2 * input_len);
+    listing.is_some() || VersionsPage::parse(input).is_some() || !code.is_empty()
 }
 
 fn s3_responses() -> Vec<Vec<u8>> {
@@ -130,5 +133,8 @@ fn s3_responses() -> Vec<Vec<u8>> {
     let listing = "<ListBucketResult><Contents><Key>p/audit/1.seg</Key></Contents>\
                    <Contents><Key>p/audit/&#x1;</Key></Contents>\
                    <CommonPrefixes><Prefix>p/audit//</Prefix></CommonPrefixes></ListBucketResult>";
-    vec![error.into(), listing.into()]
+    let versions = "<ListVersionsResult><IsTruncated>true</IsTruncated><NextKeyMarker>a</NextKeyMarker>\
+                    <DeleteMarker><Key>a&amp;</Key><IsLatest>true</IsLatest></DeleteMarker>\
+                    <Version><Key>a&#38;</Key><VersionId>1</VersionId></Version></ListVersionsResult>";
+    vec![error.into(), listing.into(), versions.into()]
 }

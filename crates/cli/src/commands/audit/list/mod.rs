@@ -95,20 +95,25 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     let mut warnings = args.texts.warnings(selection.count == 0);
     warnings.extend(period.warnings(selection.count == 0));
     warnings.extend(alias_note);
+    let scope = Scope::of_log(app).await?;
     if !truncated {
         let lost = warn_of_lost_entries(&source, &request, selection.count == 0);
         warnings.extend(app.wait("asking", lost).await?);
         let first = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value.first;
-        warnings.extend((first > 0 && source.archive.is_none()).then(|| {
+        warnings.extend((first > 0 && !source.covers_archive()).then(|| {
+            let advice = match scope.is_account() {
+                true => "add --audit-archive nodes",
+                false => "give --audit-archive, or read the exports",
+            };
             format!(
-                "the entries before {first} are archived or were given up in a recovery, and were not searched; give --audit-archive, or read the exports"
+                "the entries before {first} are archived or were given up in a recovery, and were not searched; {advice}"
             )
         }));
+    } else {
+        warnings.extend(source.gaps().into_iter().map(|(_, gap)| gap));
     }
-    if let Some(archive) = source.archive.as_ref().filter(|_| truncated) {
-        warnings.extend(archive.gaps().into_iter().map(|(_, gap)| gap));
-    }
-    let printer = printer.with_scope(Scope::of_log(app).await?.state_in_parts(app));
+    warnings.extend(source.archive.as_ref().and_then(|archive| archive.describe_hidden()));
+    let printer = printer.with_scope(scope.state_in_parts(app));
     let entries = selection.into_entries(&source, request).await?;
     let out: Box<dyn Write + Send> = match app.output() {
         Format::Table => Box::new(stdout_for_text()),

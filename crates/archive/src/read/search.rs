@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use conclave_audit::accounts::AccountView;
 use conclave_audit::action::AuditAction;
 use conclave_audit::archive::{ArchiveDefect, Link, Summary, to_archived};
 use conclave_audit::export::Line;
@@ -11,24 +12,40 @@ use conclave_proto::audit::ArchivedEntry;
 use conclave_proto::v1::ListAuditResponse;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 
-use super::reader::{Archive, compute};
-use crate::error::InspectError;
+use super::reader::{Archive, ReadError};
+use crate::files::compute;
 
 /// The matches of a full file can take 100 MB.
 const PARALLEL_FILES: usize = 2;
 
 /// A search of the archive.
 #[derive(Clone)]
-pub(crate) struct ArchiveQuery {
-    pub(crate) query: Arc<Query>,
-    pub(crate) entries: Range<u64>,
-    pub(crate) newest_first: bool,
+pub struct ArchiveQuery {
+    /// The conditions.
+    pub query: Arc<Query>,
+    /// The indexes to search.
+    pub entries: Range<u64>,
+    /// Whether the search goes backwards.
+    pub newest_first: bool,
     /// If not empty, the caller needs no entries of other actions.
-    pub(crate) actions: &'static [AuditAction],
+    pub actions: &'static [AuditAction],
+    /// What a further account may see. The conditions apply to that.
+    pub view: Option<AccountView>,
+}
+
+/// The result of a search in one file.
+pub struct FileMatches {
+    /// In the order of the search.
+    pub found: Vec<ListAuditResponse>,
+    /// The entries of the file.
+    pub entries: Range<u64>,
+    /// The number of entries beyond the file.
+    pub remaining: u64,
 }
 
 impl ArchiveQuery {
-    pub(crate) fn may_match(&self, link: &Link) -> bool {
+    /// False if the link shows that its file has no match.
+    pub fn may_match(&self, link: &Link) -> bool {
         link.first_ms <= *self.query.period_ms.end()
             && self.query.action.as_ref().is_none_or(|action| link.may_have(action.as_str()))
             && (self.actions.is_empty()
@@ -37,8 +54,12 @@ impl ArchiveQuery {
 
     /// Whether all entries that can match are in the summary itself.
     fn is_answered_by(&self, summary: &Summary) -> bool {
-        let wider =
+        let mut wider =
             Query { period_ms: 0..=u64::MAX, request_id: None, ..Query::clone(&self.query) };
+        // A view changes callers and resources, depending on fields that the counts lack.
+        if self.view.is_some() {
+            wider = Query { caller: None, resources: Vec::new(), ..wider };
+        }
         let is_wanted = |entry| {
             wider.matches(0, entry)
                 && (self.actions.is_empty()
@@ -51,8 +72,20 @@ impl ArchiveQuery {
 
     fn select(&self, found: ArchivedEntry) -> Option<ListAuditResponse> {
         let ArchivedEntry { index, time_ms, log_index, position, entry, hash } = found;
+        let entry = match &self.view {
+            Some(view) => view.show(entry?),
+            None => entry,
+        };
         (self.entries.contains(&index) && self.query.matches(time_ms, entry.as_ref()?)).then_some(
-            ListAuditResponse { index, time_ms, log_index, position, entry, hash, progress: None },
+            ListAuditResponse {
+                index,
+                time_ms,
+                log_index,
+                position,
+                entry,
+                hash,
+                ..Default::default()
+            },
         )
     }
 
@@ -80,12 +113,11 @@ impl ArchiveQuery {
 }
 
 impl Archive {
-    /// The matches of each file that may have some, with the number of entries beyond that file.
-    pub(crate) async fn search(
+    /// Searches each file that may have a match.
+    pub async fn search(
         self: &Arc<Self>,
         wanted: ArchiveQuery,
-    ) -> Result<BoxStream<'static, Result<(Vec<ListAuditResponse>, u64), InspectError>>, InspectError>
-    {
+    ) -> Result<BoxStream<'static, Result<FileMatches, ReadError>>, ReadError> {
         let mut links = self.links(wanted.entries.clone(), *wanted.query.period_ms.start()).await?;
         links.retain(|link| wanted.may_match(link));
         if wanted.newest_first {
@@ -98,26 +130,31 @@ impl Archive {
             remaining -= summary.link.entries.end - summary.link.entries.start;
             let archive = Arc::clone(&archive);
             let wanted = wanted.clone();
-            async move { Ok((archive.find_in(summary, wanted).await?, remaining)) }
+            let entries = summary.link.entries.clone();
+            async move {
+                let found = archive.find_in(summary, wanted).await?;
+                Ok(FileMatches { found, entries, remaining })
+            }
         });
         Ok(searches.try_buffered(PARALLEL_FILES).boxed())
     }
 
     /// The matches in one file, in the order of the search.
-    pub(crate) async fn find_in(
+    pub async fn find_in(
         &self,
         summary: Summary,
         wanted: ArchiveQuery,
-    ) -> Result<Vec<ListAuditResponse>, InspectError> {
+    ) -> Result<Vec<ListAuditResponse>, ReadError> {
         let newest_first = wanted.newest_first;
         let file = match wanted.is_answered_by(&summary) {
             true => None,
-            false => self.file(&summary).await?,
+            false => self.file(&summary).await?.ok(),
         };
         let mut found = match file {
             Some(file) => {
                 let (path, link) = (summary.file_path(), summary.link.clone());
-                let found = compute(move || wanted.search_file(&summary, &file)).await;
+                let found =
+                    compute(&*self.files, move || wanted.search_file(&summary, &file)).await?;
                 found.map_err(|defect| self.damage(&path, &link, &defect))?
             }
             // The changes outlive an expired file.

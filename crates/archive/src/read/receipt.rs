@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use conclave_audit::Head;
 use conclave_audit::archive::{ArchiveDefect, Link, Summary};
@@ -10,15 +9,14 @@ use conclave_audit::export::{DecryptedEntry, Line};
 use conclave_audit::receipt::Receipt;
 use conclave_audit::tree::{Leaf, inclusion_proof};
 
-use super::reader::Archive;
-use crate::error::InspectError;
+use super::reader::{Archive, ReadError};
 
 impl Archive {
     /// `None` if the archive ends before the entry `index`. The caller must verify the receipt.
     ///
     /// The entry's own file is enough, unless its audit key was replaced. The proof then leads to the
     /// newest checkpoint, and reads at most one file for each level of the tree.
-    pub async fn receipt(self: &Arc<Self>, index: u64) -> Result<Option<Receipt>, InspectError> {
+    pub async fn receipt(&self, index: u64) -> Result<Option<Receipt>, ReadError> {
         let links = self.links(index..u64::MAX, 0).await?;
         let Some((own, newest)) = links.first().zip(links.last()) else { return Ok(None) };
         let mut signed = self.require_summary(own).await?.file;
@@ -62,8 +60,8 @@ impl Archive {
         &self,
         summary: &Summary,
         mut visit: impl FnMut(&Head, DecryptedEntry),
-    ) -> Result<(), InspectError> {
-        let file = self.file(summary).await?.ok_or_else(|| self.incomplete())?;
+    ) -> Result<(), ReadError> {
+        let file = self.file(summary).await?.map_err(|_| self.incomplete())?;
         let mut head = summary.file.header.start.clone();
         let take = |bytes: &[u8]| {
             if let Line::Entry(entry) = Line::parse(bytes).map_err(|_| ArchiveDefect::Malformed)? {
@@ -79,14 +77,7 @@ impl Archive {
     }
 
     /// Like [`Self::summary`], for a caller that cannot go on without it.
-    pub async fn require_summary(&self, link: &Link) -> Result<Summary, InspectError> {
-        self.summary(link).await?.ok_or_else(|| self.incomplete())
-    }
-
-    /// The error for a question that has run into the gaps.
-    pub fn incomplete(&self) -> InspectError {
-        InspectError::NotDone(
-            Vec::from_iter(self.gaps().into_iter().map(|(_, gap)| gap)).join("; "),
-        )
+    pub async fn require_summary(&self, link: &Link) -> Result<Summary, ReadError> {
+        self.summary(link).await?.map_err(|_| self.incomplete())
     }
 }
