@@ -505,7 +505,7 @@ groups:
           summary: "{{ $labels.instance }} has yet to fetch older audit entries"
           description: "The node answers no search and makes no backup. Keep the disks of the other nodes. If the number does not fall, `conclave doctor` names the cause."
       - alert: ConclaveAuditArchive
-        expr: max by (job, kind) (conclave_findings{kind=~"archive-unreachable|archive-blocked|archive-damaged|archive-window-too-large"}) > 0
+        expr: max by (job, kind) (conclave_findings{kind=~"archive-unreachable|archive-blocked|archive-damaged|archive-expiry-unknown|archive-window-too-large"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
