@@ -22,6 +22,8 @@ CONDA_FORGE = {
     "kube-apiserver@1.31": ("kubernetes-server", "1.31.4"),
     "kube-apiserver@1.32": ("kubernetes-server", "1.32.3"),
     "kubectl": ("kubernetes-client", "1.34.3"),
+    "mc": ("minio-client", "2025.08.13.08.35.41"),
+    "minio": ("minio-server", "2025.01.20.14.49.07"),
     "sops": ("go-sops", "3.13.1"),
     "tofu": ("opentofu", "1.11.5"),
     "vault": ("vault", "2.0.1"),

@@ -1,7 +1,9 @@
 """The analysts' guide: DuckDB and Spark read an archive from SeaweedFS, after a trim and a restore."""
 
 import csv
+import json
 import os
+import shutil
 import threading
 import uuid
 from collections import Counter
@@ -10,7 +12,7 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.guide import Guide
-from integrations.harness.processes import ok, run, wait_for
+from integrations.harness.processes import attempt, ok, run, wait_for
 from integrations.tests.support.backup_store import ARCHIVE, BUCKET, BackupStore, archive_sections
 
 from lib.harness import web
@@ -23,6 +25,23 @@ COLUMNS = ("principal", "key", "action", "outcome")
 TEXT = encode(b"hello")
 # So many bytes of encryption context fill an audit segment with 2,000 entries.
 PADDING_BYTES = 8_000
+EDIT = 'zcat $1 | sed \'s/"hash":"./"hash":"x/\' | gzip >'
+OTHER_DAY = "mkdir entries/date=2020-01-01; copy=entries/date=2020-01-01/${1##*/};"
+# Commands that change a copy of the archive, and whether it verifies then. `$1` is the oldest file of entries.
+CHANGES = {
+    "true": True,
+    "rm $1": True,
+    "rm $(ls summaries/*/*.gz | tail -n 1)": True,
+    r"printf '\0\5\26\7' > ${1%/*}/._${1##*/}; touch entries/.DS_Store $1.1.partial": True,
+    "gunzip -k $1": True,
+    f"{OTHER_DAY} cp $1 $copy": True,
+    f"{OTHER_DAY} {EDIT} $copy": False,
+    f'{EDIT} "${{1%.jsonl.gz}} (1).jsonl.gz"': False,
+    f"{EDIT} edited; cat edited >> $1": False,
+    "mkdir other; cp $1 other; ln -s ../other entries/date=2020-01-01": False,
+    "gunzip $1": False,
+    "rm $2": False,
+}
 
 Rows = list[dict[str, str]]
 Counts = Counter[tuple[str, ...]]
@@ -71,8 +90,10 @@ class Workload:
 def main() -> None:
     store = BackupStore()
     cluster = Cluster(sections=archive_sections(0.01))
-    kept, undone = write_two_histories(cluster)
-    copy_archive(cluster, store)
+    load = Workload(cluster)
+    kept, undone = write_two_histories(cluster, load)
+    os.environ["CONCLAVE_AUDIT_KEY"] = end_file(cluster, "new-shares")
+    copy_archive(store)
     os.environ.update(
         PATH=f"{Path('bin/analysts/bin').resolve()}:{os.environ['PATH']}",
         SPARK_LOCAL_IP="127.0.0.1",
@@ -95,11 +116,35 @@ def main() -> None:
         assert sum_by(of_both, *COLUMNS) == sum_by(rows, *COLUMNS) + undone, (of_both, rows)
         assert sum_by(of_present, "day", *COLUMNS) == sum_by(rows, "day", *COLUMNS), (of_present, rows)
     ok("the engines exceed `audit usage` by exactly the undone requests, until the other history is deleted")
+    # The present audit key has signed only one summary so far, and one change deletes the newest.
+    fill_segment(cluster, load)
+    copy_archive(store)
+    compare_changed_copies()
+    ok("whenever a changed copy verifies, DuckDB counts the verified entries")
 
 
-def write_two_histories(cluster: Cluster) -> tuple[Counts, Counts]:
+def compare_changed_copies() -> None:
+    shutil.rmtree("questions")
+    Path("questions").mkdir()
+    Path("questions/total.sql").write_text("SELECT count(DISTINCT hash) AS entries FROM entries")
+    shutil.move("archive", "original")
+    for change, verifies in CHANGES.items():
+        shutil.copytree("original", "archive")
+        Path("change").write_text(f"cd archive; set -- entries/*/*.gz; {change}")
+        run("sh -e change")
+        verify = attempt("conclave audit verify --offline --partial --audit-archive archive --output json")
+        assert (verify.returncode == 0) == verifies, (change, verify)
+        if verifies:
+            run("python ask_duckdb.py")
+            counted = int(read_csv(Path("duckdb-total.csv"))[0]["entries"])
+            report = json.loads(verify.stdout)
+            undone = sum(it["end"] - it["first"] for it in report["other_histories"])
+            assert counted == report["archived_entries"] + undone, (change, counted, report)
+        shutil.rmtree("archive")
+
+
+def write_two_histories(cluster: Cluster, load: Workload) -> tuple[Counts, Counts]:
     """Returns the requests of the present history, and those that the restore has undone."""
-    load = Workload(cluster)
     load.decrypt("billing", "42", times=6)
     load.decrypt("billing", "42", attempts=2)
     load.decrypt("billing", "420")
@@ -108,10 +153,7 @@ def write_two_histories(cluster: Cluster) -> tuple[Counts, Counts]:
         load.encrypt("intern")
     other_key = conclave("key create")["arn"]
     load.send("billing", "ReEncrypt", CiphertextBlob=load.encrypt("billing"), DestinationKeyId=other_key)
-    while len(list(cluster.nodes[0].config.parent.glob("data/domains/*/audit/*.seg"))) < 2:
-        with ThreadPoolExecutor(8) as pool:
-            list(pool.map(lambda _: load.encrypt("billing", padding="x" * PADDING_BYTES), range(64)))
-    wait_for("a trim", lambda: conclave("audit status")["first"], pause_secs=1)
+    fill_segment(cluster, load)
     ok("three nodes archive a segment, and trim it")
 
     # The files of both histories get these entries.
@@ -127,6 +169,19 @@ def write_two_histories(cluster: Cluster) -> tuple[Counts, Counts]:
     return load.sent - undone, undone
 
 
+def fill_segment(cluster: Cluster, load: Workload) -> None:
+    """Returns once the nodes have archived and trimmed the segment."""
+
+    def newest_segment() -> Path:
+        return max(cluster.nodes[0].config.parent.glob("data/domains/*/audit/*.seg"))
+
+    first, segment = conclave("audit status")["first"], newest_segment()
+    while newest_segment() == segment:
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda _: load.encrypt("billing", padding="x" * PADDING_BYTES), range(64)))
+    wait_for("a trim", lambda: conclave("audit status")["first"] > first, pause_secs=1)
+
+
 def end_file(cluster: Cluster, shares_out: str) -> str:
     """Replaces the audit key, which brings all entries into the archive. Returns the new key."""
     size = conclave("audit status")["size"]
@@ -135,8 +190,7 @@ def end_file(cluster: Cluster, shares_out: str) -> str:
     return dealt["audit_verifier_key"]
 
 
-def copy_archive(cluster: Cluster, store: BackupStore) -> None:
-    os.environ["CONCLAVE_AUDIT_KEY"] = end_file(cluster, "new-shares")
+def copy_archive(store: BackupStore) -> None:
     for name in store.archive_sizes():
         Path(name).parent.mkdir(parents=True, exist_ok=True)
         store.s3.download_file(BUCKET, name, name)

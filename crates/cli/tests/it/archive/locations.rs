@@ -55,9 +55,9 @@ fn a_forgotten_archive_returns_with_its_older_files_and_exports_fill_its_gap() {
     site.call("backup create --to backups");
     let by_hand = "audit archive --in by-hand.jsonl --yes --forget-target archive_to";
     let end = wait_for("the scrub", LONG, || {
-        json(&mut site.command(by_hand, &[])).ok()?["first"].as_u64()
+        json(&mut site.command(by_hand, &[])).ok()?["first"].as_u64().filter(|end| *end > first)
     });
-    assert!(end > first && site.call("audit status")["targets"][0].is_null());
+    assert_eq!(site.call("audit status")["targets"], serde_json::json!([]));
 
     site.reconfigure("n1", |_| original);
     site.wait_until_archived(end + 1);
@@ -94,7 +94,9 @@ fn a_trim_writes_expired_files_again_only_until_their_age_is_stated() {
         }
         let found = problems(&doctor(site.cluster.cli(), &[]).1);
         assert!(!found.iter().any(|it| it.contains("archive-damaged")), "{found:?}");
-        assert_eq!(site.read("audit verify --partial")["first"], u64::from(is_stated));
+        // The reader's own clock decides whether a file has expired.
+        let verified = json(site.with_archive("audit verify --partial").envs(clocks[0].env()));
+        assert_eq!(verified.unwrap()["first"], u64::from(is_stated));
     }
 }
 
