@@ -67,8 +67,8 @@ class Workload:
             "x-amz-target": f"TrentService.{action}",
             "amz-sdk-invocation-id": str(uuid.uuid4()),
         }
-        for attempt in range(1, attempts + 1):
-            headers["amz-sdk-request"] = f"attempt={attempt}; max={attempts}"
+        for number in range(1, attempts + 1):
+            headers["amz-sdk-request"] = f"attempt={number}; max={attempts}"
             response = web.send("POST", self.url, body, headers, self.tls[principal])
             assert "AccessDenied" in response.text if is_denied else response.status == 200, response.text
             for key in {self.key, body.get("DestinationKeyId", self.key)}:
@@ -127,6 +127,8 @@ def compare_changed_copies() -> None:
     shutil.rmtree("questions")
     Path("questions").mkdir()
     Path("questions/total.sql").write_text("SELECT count(DISTINCT hash) AS entries FROM entries")
+    recovery = conclave("audit list --action RecoverDomain --audit-archive archive")["entries"]
+    (common,) = {int(it["value"]) for step in recovery for it in step["parameters"] if it["name"] == "sourceAuditSize"}
     shutil.move("archive", "original")
     for change, verifies in CHANGES.items():
         shutil.copytree("original", "archive")
@@ -138,7 +140,7 @@ def compare_changed_copies() -> None:
             run("python ask_duckdb.py")
             counted = int(read_csv(Path("duckdb-total.csv"))[0]["entries"])
             report = json.loads(verify.stdout)
-            undone = sum(it["end"] - it["first"] for it in report["other_histories"])
+            undone = sum(it["end"] - max(it["first"], common) for it in report["other_histories"])
             assert counted == report["archived_entries"] + undone, (change, counted, report)
         shutil.rmtree("archive")
 
