@@ -117,6 +117,8 @@ define_features! {
     RevivedKeys: 26, "the revival of a key";
     /// A forgotten archive keeps its cursor. An older leader would wait for that target, and remove no entry.
     ForgottenArchive: 26, "the links of a forgotten archive";
+    /// A removal ends earlier approvals. An older node would stop at the record that counts removals.
+    Removals: 26, "the count of removals";
 }
 
 impl Feature {

@@ -104,11 +104,13 @@ pub enum Kind {
     StoredKey = 90,
     /// Leads from a name to a stored key, a child of the same key.
     StoredKeyName = 91,
+    /// Counts how often a kind of right was taken away from one key, principal or role.
+    Removals = 92,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 42] = [
+    pub const ALL: [Kind; 43] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -151,6 +153,7 @@ impl Kind {
         Kind::AccountIndex,
         Kind::StoredKey,
         Kind::StoredKeyName,
+        Kind::Removals,
     ];
 
     /// Whether records of this kind are stored unencrypted.

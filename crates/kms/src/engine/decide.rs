@@ -12,6 +12,7 @@
 use conclave_crypto::Secret;
 
 use super::audit_fields::AccessTargets;
+use super::authorize::removals::record_removal;
 use super::authorize::session::check_session;
 use super::authorize::{
     acts_as, authorize, check_access_key, check_certificate, deny_outside_first_account,
@@ -167,7 +168,9 @@ fn admit_and_perform(
         return Ok((Response::ManagedKeyCreated(create_managed_key(txn, planned)?), None));
     }
     admit(txn, request, targets)?;
-    perform(txn, request)
+    let output = perform(txn, request)?;
+    record_removal(txn, request.action())?;
+    Ok(output)
 }
 
 /// Describes the request in the audit entry, and checks the caller's credential.

@@ -20,6 +20,7 @@ pub(crate) mod period;
 pub(crate) mod principal;
 pub(crate) mod records;
 pub(crate) mod refusal;
+pub(crate) mod removal;
 pub(crate) mod replication;
 pub(crate) mod residency;
 pub(crate) mod spec;

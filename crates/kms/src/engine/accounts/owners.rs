@@ -118,6 +118,12 @@ impl TxnBuilder<'_> {
         Ok(())
     }
 
+    /// Writes a record that belongs to the caller's account.
+    pub(crate) fn put_in_own_account(&mut self, record: RecordId, message: &impl Message) {
+        let account = self.account();
+        self.put_under(account.further().map(|_| account.parent()), record, message);
+    }
+
     fn put_under(&mut self, parent: Option<RecordId>, record: RecordId, message: &impl Message) {
         let plaintext = Secret::from_vec(message.encode_to_vec());
         match parent {

@@ -7,8 +7,8 @@
 //!    decision verifies the signatures, and the transaction deletes the record.
 //!
 //! The statement contains the versions of all policies and of the settings. After a change, the
-//! record is void, and the next attempt opens a new approval request. At the use, `consent.rs` checks
-//! each approver again.
+//! record is void, and the next attempt opens a new approval request. The same holds after a removal of
+//! what the request gives (`removals.rs`). At the use, `consent.rs` checks each approver again.
 //!
 //! Under the issuing CA's two-person rule, some requests need a *second person*, whatever the
 //! policies say: another operator or key administrator of the requester's account, who need not be an
@@ -28,6 +28,7 @@ use prost::Message;
 
 use super::check::{Check, Evaluation, evaluate_all};
 use super::consent::{SecondPerson, Tally, tally};
+use super::removals::count_removals;
 use super::subject::Subject;
 use super::trust_plans;
 use crate::engine::plan::DecideError;
@@ -104,9 +105,11 @@ pub(super) fn evaluate(
         request.operation().payload().map(|it| hash_parameter("PayloadSha256".to_owned(), it)),
     );
     let (id, statement) = new_statement(txn, subject, checks, &digest.compute(), hashes);
+    let removals = count_removals(txn, request.action(), checks)?;
     let is_valid = |open: &ApprovalRecord| {
         !open.is_expired(txn.now_ms)
             && open.steps.is_empty()
+            && open.removals == removals
             && open.statement.policies_digest == statement.policies_digest
             && open.needs_second_person == needs_second_person
     };
@@ -171,6 +174,7 @@ pub(super) fn evaluate(
         consents: Vec::new(),
         steps: Vec::new(),
         needs_second_person,
+        removals,
     };
     let opened = match request.operation().check_before_approval(txn) {
         Err(Abort::Refused(refusal)) => {

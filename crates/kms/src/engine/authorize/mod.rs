@@ -23,6 +23,7 @@ mod key_details;
 mod level_changes;
 mod operators;
 mod planned;
+pub(crate) mod removals;
 pub(crate) mod session;
 mod sharing;
 mod subject;

@@ -28,6 +28,7 @@ mod links;
 mod migrated_grants;
 mod outlines;
 mod owners;
+mod removals;
 mod residency;
 mod services;
 pub(crate) mod stored_keys;

@@ -283,6 +283,10 @@ impl<'a> TxnBuilder<'a> {
         self.put(record, &Secret::from_vec(message.encode_to_vec()));
     }
 
+    pub(crate) fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
     /// Lets the coming refusal commit the writes so far. A refusal normally has no writes.
     pub(crate) fn keep_writes_after_refusal(&mut self) {
         self.writes_after_refusal.clone_from(&self.writes);

@@ -25,6 +25,8 @@ pub(crate) struct ApprovalRecord {
     pub(crate) needs_second_person: bool,
     /// The digests of the unused steps of a plan. Empty until the plan begins.
     pub(crate) steps: Vec<Vec<u8>>,
+    /// How often the rights that the request gives had been taken away when it was opened.
+    pub(crate) removals: u64,
 }
 
 impl ApprovalRecord {
@@ -36,14 +38,33 @@ impl ApprovalRecord {
             consents,
             needs_second_person,
             steps,
+            removals,
         } = Message::decode(plaintext.expose())?;
         let approval = approval.unwrap_or_default();
         let statement = Message::decode(approval.statement.as_slice())?;
-        Ok(Self { statement, approval, documents, needed, consents, needs_second_person, steps })
+        Ok(Self {
+            statement,
+            approval,
+            documents,
+            needed,
+            consents,
+            needs_second_person,
+            steps,
+            removals,
+        })
     }
 
     pub(crate) fn encode(self) -> Secret {
-        let Self { approval, documents, needed, consents, needs_second_person, steps, .. } = self;
+        let Self {
+            approval,
+            documents,
+            needed,
+            consents,
+            needs_second_person,
+            steps,
+            removals,
+            ..
+        } = self;
         let approval = Some(approval);
         let stored = record::ApprovalRequest {
             approval,
@@ -52,6 +73,7 @@ impl ApprovalRecord {
             consents,
             needs_second_person,
             steps,
+            removals,
         };
         Secret::from_vec(stored.encode_to_vec())
     }

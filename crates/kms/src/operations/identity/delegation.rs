@@ -8,6 +8,7 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use crate::engine::authorize::ROLE_POLICY_PARAMETER;
+use crate::engine::authorize::removals::count_removals_of_others;
 use crate::engine::request::Delegation;
 use crate::model::identity::trust::trust_info;
 use crate::model::identity::trust_terms::TrustRule;
@@ -54,7 +55,11 @@ pub(super) fn delegate_trusts(
         documents.push((format!("{ROLE_POLICY_PARAMETER}{name}"), text.clone()));
     }
     let policies: Vec<_> = role.policies.iter().collect();
-    let step = json!([action.name(), role.name, policies, exact]).to_string();
+    let mut step = json!([action.name(), role.name, policies, exact]).to_string();
+    // Without a removal, the digest is the one that older nodes compute.
+    if let removals @ 1.. = count_removals_of_others(txn, action, &role.name)? {
+        step += &removals.to_string();
+    }
     let steps = vec![sha256(&[step.as_bytes()]).to_vec()];
     Ok(Some(Delegation { needs_second_person: rule == TrustRule::TwoPerson, documents, steps }))
 }

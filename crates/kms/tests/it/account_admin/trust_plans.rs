@@ -1,5 +1,7 @@
 //! One approval covers the steps of a plan, each once, and only in the planned state.
 
+use conclave_store::Kind;
+
 use super::trust_terms::{add, approve, assert_needs, policy, widen, with_people};
 use super::*;
 use crate::authorization::identity::{distrust, remove_issuer};
@@ -63,6 +65,57 @@ fn a_step_works_once() {
     assert_needs(service.call("team.olga", add("pod:a")), WAITS);
     assert_needs(service.call("team.olga", plan()), WAITS);
     assert_needs(service.call("team.olga", add("pod:a")), WAITS);
+}
+
+#[test]
+fn only_a_plan_that_has_begun_outlasts_a_removal_and_only_its_requesters() {
+    let longer = v1::TrustInfo { duration_seconds_max: 7_200, ..trust("pod:a") };
+    let mut plan = plan();
+    plan.steps.truncate(1);
+    plan.steps[0].trusts = vec![longer.clone()];
+    let step = v1::AddTrustRequest { trust: Some(longer), ..add("pod:a") };
+    for (has_begun, remover) in
+        [false, true].into_iter().flat_map(|it| [(it, "team.olga"), (it, "team.ben")])
+    {
+        let mut service = with_terms();
+        approve(&mut service, "team.ben", add("pod:a"));
+        service.must("team.olga", add("pod:a"));
+        approve(&mut service, "team.ben", plan.clone());
+        if has_begun {
+            service.must("team.olga", plan.clone());
+        }
+        service.must(remover, distrust("pod:a"));
+        if !has_begun || remover == "team.ben" {
+            assert_needs(service.call("team.olga", plan.clone()), WAITS);
+            assert_needs(service.call("team.olga", step.clone()), WAITS);
+            approve(&mut service, "team.ben", plan.clone());
+        }
+        service.must("team.olga", plan.clone());
+        service.must("team.olga", step.clone());
+    }
+}
+
+#[test]
+fn a_step_that_a_lagging_node_has_decided_before_a_removal_conflicts() {
+    let mut service = begun();
+    approve(&mut service, "team.ben", add("pod:c"));
+    service.must("team.olga", add("pod:c"));
+    let caller = service.caller("team.olga");
+    let early = service.decide(&caller, &add("pod:a").try_into().unwrap());
+    assert!(early.reply.is_ok() && early.body.guards.keys().any(|it| it.kind() == Kind::Removals));
+    service.must("team.ben", distrust("pod:c"));
+    assert!(matches!(service.store.commit(early.body, service.now_ms), Outcome::Conflict { .. }));
+    assert_needs(service.call("team.olga", add("pod:a")), WAITS);
+}
+
+#[test]
+fn a_mark_does_not_return_with_an_approval_from_before_its_removal() {
+    let mut service = with_terms();
+    approve(&mut service, "team.ben", set_mark("team.uma", true));
+    service.must("team.olga", set_mark("team.uma", true));
+    approve(&mut service, "team.ben", set_mark("team.uma", true));
+    service.must("team.ben", set_mark("team.uma", false));
+    assert_needs(service.call("team.olga", set_mark("team.uma", true)), WAITS);
 }
 
 #[test]

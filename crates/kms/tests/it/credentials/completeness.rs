@@ -77,7 +77,7 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
         Kind::CertificateEntry | Kind::IssuingCa => &[EnrolmentToken, ReplacementToken],
         Kind::Principal => &[AccessKey, XksAccessKey],
         Kind::Issuer | Kind::RoleTrusts => &[WebIdentityToken, Session],
-        Kind::Approval => &[Approval, SecondPerson],
+        Kind::Approval | Kind::Removals => &[Approval, SecondPerson],
         Kind::OperatorKey => &[ShareSignatures],
         Kind::Link => &[LinkedDomain],
         // The server checks the credentials of nodes, outside any request.

@@ -2,7 +2,8 @@
 //! of all actions, with every credential that they can make. Honest colleagues remove the person's
 //! rights and restore backups in between. The `oracle` judges each request that succeeds.
 //! The person is in the first account, and in `further_account` in another.
-//! In `with_services`, the person also holds the credentials of services.
+//! In `with_services`, the person also holds the credentials of services. In `removals`, the person
+//! keeps approvals in reserve while a colleague takes rights away.
 //!
 //! [`Seeds`] has the variables that choose other seeds.
 
@@ -11,6 +12,7 @@ mod domain;
 mod further_account;
 mod moves;
 mod oracle;
+mod removals;
 mod resources;
 mod sequence;
 mod setup;

@@ -192,6 +192,21 @@ pub(super) fn row(kind: Kind) -> Row {
             let id = new_stored_key(site, &key);
             prints(&format!("stored-key describe {key} --name disk"), id)
         }),
+        Kind::Removals => {
+            Row::new("removals, which end earlier approval requests", ALWAYS, |site| {
+                let name = site.new_client();
+                let [used, kept] = ["used", "kept"]
+                    .map(|it| format!("access request auditor --for 1h --reason {it}"));
+                let id = site.ask(&name, &kept);
+                site.approve("auditor", &site.ask(&name, &used));
+                site.attempt_as(&name, &used).unwrap();
+                site.attempt_as(&name, "access end auditor").unwrap();
+                probe(move |site| {
+                    site.attempt_as("auditor", &format!("approval approve {id} --yes"))?;
+                    is_refused(name, &kept, "approval approve")(site)
+                })
+            })
+        }
         Kind::Services => Row::new("services with a managed key", ALWAYS, |site| {
             site.run("service register s3 --principal key-user");
             site.write("plain", "hello");

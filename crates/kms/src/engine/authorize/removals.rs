@@ -1,0 +1,71 @@
+//! A removal ends the earlier approvals to give the same right; see `model/removal.rs`.
+//!
+//! Each removal raises a count, and an approval request is void once that count has changed. A count
+//! needs no clock, and a removal need not find the open requests.
+//!
+//! A plan may remove a trust in order to add it with other terms. So once a plan has begun, its steps
+//! ignore the removals of its own requester.
+
+use conclave_audit::parameters::{MARKED, parameter};
+
+use super::check::Check;
+use crate::engine::plan::DecideError;
+use crate::engine::txn_builder::TxnBuilder;
+use crate::model::action::Action;
+use crate::model::removal::{Right, add_removal, count_of_others};
+
+/// Counts a request that has succeeded, if it is a removal.
+pub(crate) fn record_removal(txn: &mut TxnBuilder<'_>, action: Action) -> Result<(), DecideError> {
+    let Some(right) = Right::taken_by(action) else { return Ok(()) };
+    // A script that repeats the present state must not end every approval.
+    if !txn.has_writes() || right == Right::Mark && parameter(&txn.entry, MARKED) == Some("true") {
+        return Ok(());
+    }
+    let resources = txn.entry.checks.iter().map(|check| &check.resource);
+    for record in txn.reads.removal_records(right, resources)? {
+        txn.reads.guard(record);
+        let removals = add_removal(&txn.reads.unguarded_removals(record)?, &txn.caller.principal);
+        txn.put_in_own_account(record, &removals);
+    }
+    Ok(())
+}
+
+/// How often the rights that a request gives have been taken away.
+pub(super) fn count_removals(
+    txn: &mut TxnBuilder<'_>,
+    action: Action,
+    checks: &[Check],
+) -> Result<u64, DecideError> {
+    let resources = match action {
+        Action::RequestRole => vec![txn.domain.principal_arn(&txn.caller.principal)],
+        _ => checks.iter().map(|check| check.resource.clone()).collect(),
+    };
+    let mut count = 0;
+    for right in Right::given_by(action) {
+        for record in txn.reads.removal_records(*right, &resources)? {
+            // A plan has more roles than a txn has guards. It gives nothing itself, and each step
+            // guards its own count.
+            if action != Action::RequestTrustPlan {
+                txn.reads.guard(record);
+            }
+            count += txn.reads.unguarded_removals(record)?.count;
+        }
+    }
+    Ok(count)
+}
+
+/// The same for a step of a plan, without the caller's own removals.
+pub(crate) fn count_removals_of_others(
+    txn: &mut TxnBuilder<'_>,
+    action: Action,
+    role: &str,
+) -> Result<u64, DecideError> {
+    let resource = txn.domain.role_arn(role);
+    let mut count = 0;
+    for right in Right::given_by(action) {
+        for record in txn.reads.removal_records(*right, [&resource])? {
+            count += count_of_others(&txn.reads.unguarded_removals(record)?, &txn.caller.principal);
+        }
+    }
+    Ok(count)
+}
