@@ -119,6 +119,8 @@ define_features! {
     ForgottenArchive: 26, "the links of a forgotten archive";
     /// A removal ends earlier approvals. An older node would stop at the record that counts removals.
     Removals: 26, "the count of removals";
+    /// A principal remembers that machines share it. An older node would make it an operator.
+    MachineServices: 26, "the record that machines share a principal";
 }
 
 impl Feature {

@@ -9,6 +9,7 @@ use crate::model::access::enrolment_info;
 use crate::model::access_key::{AccessKey, AccessKeyId};
 use crate::model::account::Account;
 use crate::model::principal::{PrincipalName, Roles};
+use crate::model::refusal::mark::MarkRefusal;
 
 /// The roles, tags and credentials for the name in a client certificate.
 #[derive(Debug, Default)]
@@ -102,6 +103,15 @@ impl PrincipalRecord {
         match &self.enrolment {
             Some(enrolment) => !enrolment.is_bound,
             None => self.account.is_first() && self.created_ms < marks_since_ms,
+        }
+    }
+
+    /// Refuses to give a principal that machines share the `part` of a person, such as "an operator".
+    /// Only the share holders can give such a principal a mark, and their word counts.
+    pub(crate) fn require_one_holder(&self, part: &'static str) -> Result<(), MarkRefusal> {
+        match !self.marked && self.enrolment.as_ref().is_some_and(|it| it.has_machines) {
+            true => Err(MarkRefusal::HasMachines { name: self.name.clone(), part }),
+            false => Ok(()),
         }
     }
 

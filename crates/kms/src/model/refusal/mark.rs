@@ -59,6 +59,11 @@ pub enum MarkRefusal {
     KindNotInTerms { kind: &'static str },
     #[error("this token cannot enrol machines as {name}, because {cause}")]
     NotService { name: String, cause: &'static str },
+    #[error(
+        "{name} cannot be {part}, because a token for several machines has enrolled it, and each of \
+         them would have that power; enrol a person under another name"
+    )]
+    HasMachines { name: String, part: &'static str },
     #[error("give each operator a fingerprint of their own, or none of them any")]
     OperatorKeys,
     #[error(
@@ -78,6 +83,7 @@ impl MarkRefusal {
         match self {
             Self::KindNotInTerms { .. }
             | Self::NotService { .. }
+            | Self::HasMachines { .. }
             | Self::NoPredecessor
             | Self::NotAlone { .. }
             | Self::NotInTerms

@@ -49,7 +49,8 @@ impl PutAccessSettings {
 
     fn check(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         let info = self.settings.info();
-        if txn.reads.settings()?.info().version != info.version {
+        let old = txn.reads.settings()?;
+        if old.info().version != info.version {
             return Err(Refusal::Conflict.into());
         }
         if info.access_key_days() != 0 {
@@ -57,7 +58,11 @@ impl PutAccessSettings {
         }
         // Only principals of the first account: another account's operators would control them.
         for approver in &info.approvers {
-            if !find_principal(txn, approver)?.marked && txn.reads.requires_marks()? {
+            let principal = find_principal(txn, approver)?;
+            if !old.is_approver(approver) {
+                principal.require_one_holder("an approver")?;
+            }
+            if !principal.marked && txn.reads.requires_marks()? {
                 return Err(MarkRefusal::UnmarkedApprover { name: approver.clone() }.into());
             }
         }

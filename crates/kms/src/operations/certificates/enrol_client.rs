@@ -159,7 +159,8 @@ fn admit(
         return Err(CertificateRefusal::from(fault).into());
     }
     txn.add_parameter(ROLES, terms.roles.join(","));
-    let enrolment = enrolment_of(terms);
+    let has_machines = terms.machines.is_some() && txn.reads.has(Feature::MachineServices)?;
+    let enrolment = record::Enrolment { has_machines, ..enrolment_of(terms) };
     let marked = enrolment.is_bound;
     if terms.machines.as_ref().is_some_and(|machines| machines.service.is_some()) {
         extend_service(txn, name, enrolment)?;

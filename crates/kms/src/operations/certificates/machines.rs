@@ -37,6 +37,7 @@ pub(super) fn extend_service(
     stored.mark_changed_ms = stored.mark_changed_ms.max(txn.now_ms);
     let enrolment = stored.enrolment.get_or_insert_with(|| further.clone());
     enrolment.is_bound = false;
+    enrolment.has_machines |= further.has_machines;
     for consent in further.creator.into_iter().chain(further.approvers) {
         enrolment.extended_by.retain(|known| known.principal != consent.principal);
         enrolment.extended_by.push(consent);

@@ -135,7 +135,7 @@ pub(super) fn enrolment_of(terms: &record::EnrolmentTerms) -> record::Enrolment 
         creator: Some(plain(creator(terms))),
         approvers: terms.approvers.iter().cloned().map(plain).collect(),
         is_bound: !terms.person_key_sha256.is_empty(),
-        extended_by: Vec::new(),
+        ..Default::default()
     }
 }
 

@@ -201,8 +201,39 @@ fn machines_never_become_a_person_or_join_an_operator() {
     service.must("olga", suspend("team"));
     assert_denied(service.call_with(&token, enrolment()), "suspended");
     service.must("olga", resume("team"));
-    service.must("team.olga", set_roles("team.uma", &["operator"]));
+    service.must("team.olga", set_roles("team.uma", &["auditor"]));
     assert_denied(service.call_with(&token, enrolment()), "have changed");
+}
+
+#[test]
+fn no_later_request_makes_machines_operators_or_approvers() {
+    for (name, extend) in [("web", false), ("ivy", true)] {
+        let mut service = with_kinds();
+        service.must("olga", set_roles("ivy", &["key-user"]));
+        let (creator, request) = (client("olga"), machines(name, 2, extend));
+        let id = approval_id(service.call_with(&creator, request.clone()));
+        confirm(&mut service, ["olga", "aud"], &id, &[]).reply.unwrap();
+        let token = token_of(service.call_with(&creator, request));
+        let machine = enrol(&mut service, &token, &enrolment());
+
+        assert_refused(
+            service.call("olga", set_roles(name, &["operator"])),
+            "cannot be an operator",
+        );
+        let mut settings: v1::GetAccessSettingsResponse =
+            service.call("olga", v1::GetAccessSettingsRequest {}).response();
+        let info = settings.settings.as_mut().unwrap();
+        (info.approvers, info.approval_threshold) = (vec![name.into()], 1);
+        let mut put = v1::PutAccessSettingsRequest { settings: settings.settings };
+        assert_refused(service.call("olga", put.clone()), "cannot be an approver");
+        put.settings.as_mut().unwrap().approvers = vec!["aud".into(), "uma".into()];
+        put.settings.as_mut().unwrap().approval_threshold = 2;
+        service.must("olga", put);
+        let (role, reason) = ("operator".to_owned(), "an incident".to_owned());
+        let request = v1::RequestRoleRequest { role, duration_seconds: 60, reason };
+        assert_denied(service.call_with(&machine, request), "cannot be an operator");
+        service.must("olga", set_roles(name, &["key-user", "auditor"]));
+    }
 }
 
 #[test]

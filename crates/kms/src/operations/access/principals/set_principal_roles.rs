@@ -6,6 +6,7 @@ use conclave_audit::parameters::ROLES;
 use conclave_proto::record;
 
 use super::common::{check_roles_exist, find_other_principal};
+use crate::model::access::BuiltInRole;
 use crate::model::principal::{PrincipalName, Roles};
 use crate::operations::prelude::*;
 
@@ -45,6 +46,10 @@ impl WriteOperation for SetPrincipalRoles {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let principal = find_other_principal(txn, &self.name, "its own roles")?;
         check_roles_exist(txn, &self.roles)?;
+        let operator = BuiltInRole::Operator;
+        if operator.is_in(self.roles.names()) && !operator.is_in(&principal.roles) {
+            principal.require_one_holder("an operator")?;
+        }
         txn.add_parameter("PreviousRoles", principal.roles.join(","));
         let mut stored = principal.to_stored();
         for held in &mut stored.temporary_roles {

@@ -8,7 +8,7 @@ use conclave_audit::parameters::ROLES;
 use conclave_proto::record;
 
 use crate::engine::request::{Request, RequestKind};
-use crate::model::access::built_in_role;
+use crate::model::access::{BuiltInRole, built_in_role};
 use crate::model::principal::{PrincipalName, check_name};
 use crate::model::refusal::bounds::{check_len, check_number};
 use crate::operations::access::principals::common::find_principal;
@@ -52,12 +52,16 @@ impl Operation for RequestRole {
 
     /// Leaves out the limit on temporary roles, because a role may end while the approvers decide.
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        if self.role == BuiltInRole::Operator.name() {
+            txn.own_principal()?.require_one_holder("an operator")?;
+        }
         require_role(txn, &self.role)
     }
 }
 
 impl WriteOperation for RequestRole {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        self.check_before_approval(txn)?;
         let (role, reason, until_ms) =
             (self.role.clone(), self.reason.clone(), self.until_ms(txn.now_ms));
         give_role(txn, record::TemporaryRole { role, reason, until_ms, ..Default::default() })?;
