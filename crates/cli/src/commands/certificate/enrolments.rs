@@ -119,6 +119,24 @@ impl Note {
         Self::of_lines(&heading, others.iter().map(|it| (command(&it.serial), json!(it.serial))))
     }
 
+    /// The tokens that can still enrol somebody as `principal`, although `revoked` have ended.
+    pub(super) fn of_open_tokens(
+        principal: &str,
+        inventory: &[CertificateInfo],
+        revoked: &[String],
+    ) -> Self {
+        let own =
+            inventory.iter().filter(|it| it.name == principal && !revoked.contains(&it.serial));
+        let heading = format!(
+            "Whoever has one of these tokens can enrol as {principal} again. If it may have leaked \
+             too, run `conclave certificate revoke SERIAL`:"
+        );
+        Self::of_lines(
+            &heading,
+            own.filter_map(OpenToken::new).map(|it| (it.to_text(), it.to_json())),
+        )
+    }
+
     pub(crate) fn of_tokens(tokens: &[OpenToken]) -> Self {
         let heading = "Open enrolment tokens; `conclave certificate revoke SERIAL` withdraws one:";
         Self::of_lines(heading, tokens.iter().map(|it| (it.to_text(), it.to_json())))

@@ -92,6 +92,12 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         enrolled = Note::enrolled_with_consent_of(app, &name).await;
         inventory = fetch_inventory(app).await;
     }
+    // Each machine of a service has had the token's file, and could enrol again with it.
+    let tokens = Note::of_open_tokens(
+        &name,
+        inventory.as_deref().unwrap_or_default(),
+        &revoked.revoked_serials,
+    );
     let others = match kind.as_str() {
         "client" => Note::of_other_certificates(&name, inventory, &revoked.revoked_serials),
         _ => Note::default(),
@@ -103,6 +109,7 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         "name": name,
         "revoked_serials": revoked.revoked_serials,
         "other_serials": others.json,
+        "open_tokens": Some(&tokens.json).filter(|_| !others.json.is_null()),
         "deleted_access_keys": revoked.deleted_access_keys,
         "older_access_keys": revoked.older_access_keys,
         "machine_serials": revoked.machine_serials,
@@ -111,7 +118,7 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     });
     app.show(&with_meta(json, &reply), |out| {
         write_result(out, &owner, revoked)?;
-        write!(out, "{}{}", others.text, enrolled.text)
+        write!(out, "{}{}{}", others.text, tokens.text, enrolled.text)
     })?;
     for warning in warnings {
         app.print_warning(&format!("warning: {}", printable(&warning)));
