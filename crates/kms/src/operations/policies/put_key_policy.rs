@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_policy::Principal;
+use conclave_policy::{Policy, Principal};
 
 use crate::engine::authorize::check_lockout;
 use crate::engine::reads::{key_policy_record_id, key_record_id};
@@ -68,6 +68,17 @@ pub(crate) fn put_policy(
     bypass_lockout_check: bool,
 ) -> Result<(), Abort> {
     let policy = document.policy();
+    check_in_domain(txn, policy)?;
+    if !bypass_lockout_check {
+        check_lockout(txn, (txn.domain, key), policy)?;
+    }
+    let record = key_policy_record_id(key);
+    txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
+    Ok(())
+}
+
+/// Refuses a key policy that needs a higher feature level, or names an account that the domain lacks.
+pub(crate) fn check_in_domain(txn: &mut TxnBuilder<'_>, policy: &Policy) -> Result<(), Abort> {
     check_policy_level(txn, policy)?;
     let mut known = BTreeSet::new();
     for id in policy.principals().filter_map(Principal::account) {
@@ -76,11 +87,6 @@ pub(crate) fn put_policy(
         }
     }
     policy.check_accounts(|id| known.contains(&id)).map_err(Refusal::from)?;
-    if !bypass_lockout_check {
-        check_lockout(txn, (txn.domain, key), policy)?;
-    }
-    let record = key_policy_record_id(key);
-    txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
     Ok(())
 }
 

@@ -15,8 +15,7 @@ use crate::model::replication::{
     CopyId, KeyCopy, Offer, Replication, adopt, check_borders, is_related,
 };
 use crate::model::residency::Rule;
-use crate::operations::level::check_policy_level;
-use crate::operations::policies::{annotate_default_policy, put_policy};
+use crate::operations::policies::{annotate_default_policy, check_in_domain, put_policy};
 use crate::operations::prelude::*;
 use crate::params::{Description, PolicyDocument, Tags};
 
@@ -65,8 +64,7 @@ impl NewReplica {
             return Ok(());
         }
         if let Some(policy) = &self.policy {
-            check_policy_level(txn, policy.policy())?;
-            policy.policy().check_account(&txn.domain.account).map_err(Refusal::from)?;
+            check_in_domain(txn, policy.policy())?;
         }
         // The grants of a destroyed copy would apply to the new copy.
         if !txn.reads.children(ChildSet::new(key_record_id(key), Kind::Grant), 1).is_empty() {

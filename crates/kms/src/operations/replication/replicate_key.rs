@@ -56,7 +56,7 @@ impl ReplicateKey {
 
     fn check_policy(&self, txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<(), Abort> {
         let Some(policy) = self.policy.as_ref().map(PolicyDocument::policy) else { return Ok(()) };
-        policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
+        // Only the replica's domain knows its accounts, and checks them in the dry run.
         if self.bypass_lockout_check {
             return Ok(());
         }

@@ -6,6 +6,7 @@ use conclave_proto::v1;
 use serde_json::json;
 
 use super::world::*;
+use crate::account_admin::{TEAM, add_empty_account};
 use crate::annotations::{event, policy_text};
 use crate::common::{caller, encrypt, tags};
 use crate::import_helpers::{kinds, round_trip};
@@ -81,6 +82,21 @@ fn the_log_of_a_replica_has_the_text_of_its_policy() {
         assert!(policy_text(&entry, name).unwrap().contains(part));
         assert_eq!(event(entry)["eventName"], "CreateKey");
     }
+}
+
+#[test]
+fn the_policy_of_a_replica_names_the_accounts_of_the_replicas_domain() {
+    let (mut world, key) = World::with_key(&[]);
+    let statement = |account: &str| json!({ "Effect": "Allow", "Principal": { "AWS": account }, "Action": "kms:*", "Resource": "*" });
+    let policy =
+        json!({ "Statement": [statement(crate::common::ACCOUNT), statement(TEAM)] }).to_string();
+    let shared = |to| v1::ReplicateKeyRequest { policy: policy.clone(), ..replicate(&key, to) };
+    add_empty_account(&mut world[US].service, "team", TEAM);
+    world.refuse(EU, shared(IE), "MalformedPolicyDocumentException", TEAM);
+    world.must(EU, shared(US));
+    world.drain();
+    let read = v1::GetKeyPolicyRequest { key_id: key.clone(), ..Default::default() };
+    assert_eq!(world.get::<v1::GetKeyPolicyResponse>(US, read).policy, policy);
 }
 
 #[test]
