@@ -6,6 +6,7 @@
 use clap::Args;
 use conclave_client::Client;
 pub(crate) use conclave_inspect::calls::is_alias;
+use conclave_inspect::calls::{ACCESS_DENIED, except, find_listed_alias};
 use conclave_proto::v1::KeyMetadata;
 use uuid::fmt::{Hyphenated, Simple};
 
@@ -88,5 +89,15 @@ async fn resolve_alias(app: &App, client: &Client, key: String) -> Result<String
     if !is_alias(&key) {
         return Ok(key);
     }
-    Ok(app.wait("resolving the alias", describe_key(client, &key)).await?.arn)
+    let resolve = async {
+        match describe_key(client, &key).await {
+            // A key policy that denies everything must still be replaceable by the key's alias.
+            Err(error) if error.name() == ACCESS_DENIED => {
+                let listed = except(ACCESS_DENIED, find_listed_alias(client, &key).await)?;
+                listed.flatten().map(|(arn, _)| arn).ok_or(error)
+            }
+            described => Ok(described?.arn),
+        }
+    };
+    app.wait("resolving the alias", resolve).await
 }

@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use conclave_client::Client;
 use conclave_proto::Exception;
-use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata, SearchKeysRequest, SearchKeysResponse};
+use conclave_proto::v1::{
+    DescribeKeyRequest, KeyMetadata, ListAliasesRequest, SearchKeysRequest, SearchKeysResponse,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::{InspectError, NamedError};
@@ -45,6 +47,26 @@ pub async fn describe_key(client: &Client, key: &str) -> Result<KeyMetadata, Ins
     let request = DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
     let reply = client.describe_key(request).await?;
     reply.value.key_metadata.ok_or(InspectError::Protocol("the key is missing"))
+}
+
+/// The ARN of an alias's key, and the ARN of the alias. Needs no right to the key.
+pub async fn find_listed_alias(
+    client: &Client,
+    alias: &str,
+) -> Result<Option<(String, Vec<String>)>, InspectError> {
+    let mut next = Some(String::new());
+    while let Some(marker) = next {
+        let request = ListAliasesRequest { limit: Some(100), marker, ..Default::default() };
+        let page = retry_throttled(client, || client.list_aliases(request.clone())).await?.value;
+        let mut listed = page.aliases.into_iter();
+        if let Some(found) = listed.find(|it| it.alias_name == alias || it.alias_arn == alias) {
+            let prefix = found.alias_arn.strip_suffix(&found.alias_name).unwrap_or_default();
+            let arn = format!("{prefix}key/{}", found.target_key_id);
+            return Ok(Some((arn, vec![found.alias_arn])));
+        }
+        next = page.next_marker;
+    }
+    Ok(None)
 }
 
 /// Describes the `listed` keys by their ids, in order. Leaves out a key that was destroyed after

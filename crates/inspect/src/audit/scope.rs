@@ -9,11 +9,11 @@ use conclave_audit::aliases::AliasHistory;
 use conclave_client::Client;
 use conclave_proto::Exception;
 use conclave_proto::audit::Entry;
-use conclave_proto::v1::{GetCallerIdentityRequest, GetKeyTombstoneRequest, ListAliasesRequest};
+use conclave_proto::v1::{GetCallerIdentityRequest, GetKeyTombstoneRequest};
 
 use super::search::collect_among;
 use super::source::AuditSource;
-use crate::calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, is_alias, retry_throttled};
+use crate::calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, find_listed_alias, is_alias};
 use crate::error::InspectError;
 
 /// The keys that an id, an ARN or an alias stands for. The key or the alias may be gone.
@@ -81,24 +81,4 @@ async fn key_resources(
         metadata.arn.rsplit_once(':').ok_or(InspectError::Protocol("malformed ARN"))?;
     let aliases = metadata.aliases.iter().map(|alias| format!("{prefix}:{alias}")).collect();
     Ok((metadata.arn, aliases))
-}
-
-/// The ARN of an alias's key, and the ARN of the alias. Needs no right to the key.
-async fn find_listed_alias(
-    client: &Client,
-    alias: &str,
-) -> Result<Option<(String, Vec<String>)>, InspectError> {
-    let mut next = Some(String::new());
-    while let Some(marker) = next {
-        let request = ListAliasesRequest { limit: Some(100), marker, ..Default::default() };
-        let page = retry_throttled(client, || client.list_aliases(request.clone())).await?.value;
-        let mut listed = page.aliases.into_iter();
-        if let Some(found) = listed.find(|it| it.alias_name == alias || it.alias_arn == alias) {
-            let prefix = found.alias_arn.strip_suffix(&found.alias_name).unwrap_or_default();
-            let arn = format!("{prefix}key/{}", found.target_key_id);
-            return Ok(Some((arn, vec![found.alias_arn])));
-        }
-        next = page.next_marker;
-    }
-    Ok(None)
 }
