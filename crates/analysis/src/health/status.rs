@@ -71,7 +71,7 @@ pub fn status_json(status: &StatusResponse) -> Value {
         "audit_verifier_key": status.audit_verifier_key,
         "nodes": status.nodes.iter().map(node_json).collect::<Vec<_>>(),
         "drill": status.drill.as_ref().map(|drill| &drill.id),
-        "placement": status.placement.as_ref().map(placement_json),
+        "placement": PlacementJson::of(status),
         "clients_held_since": status.clients_held_since_ms.map(utc),
     })
 }
@@ -160,6 +160,15 @@ pub fn placement_json(placement: &PlacementStatus) -> Value {
     json!(PlacementJson::from(placement))
 }
 
+impl PlacementJson {
+    /// A node judges the goal by the members, whether or not they run. Without a quorum, no goal is met.
+    pub fn of(status: &StatusResponse) -> Option<Self> {
+        let mut placement = Self::from(status.placement.as_ref()?);
+        placement.goal_met &= placement.survive.is_none() || has_quorum(status);
+        Some(placement)
+    }
+}
+
 impl From<&PlacementStatus> for PlacementJson {
     fn from(placement: &PlacementStatus) -> Self {
         let or_null = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
@@ -170,6 +179,22 @@ impl From<&PlacementStatus> for PlacementJson {
             goal_met: placement.goal_met,
             summary: or_null(&placement.summary),
             advice: or_null(&placement.advice),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_goal_is_met_without_a_quorum() {
+        for has_quorum in [true, false] {
+            let placement =
+                PlacementStatus { survive: "zone".into(), goal_met: true, ..Default::default() };
+            let nodes = vec![NodeStatus { has_quorum, ..Default::default() }];
+            let status = StatusResponse { placement: Some(placement), nodes, ..Default::default() };
+            assert_eq!(status_json(&status)["placement"]["goal_met"], has_quorum);
         }
     }
 }

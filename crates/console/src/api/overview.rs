@@ -188,7 +188,7 @@ pub(super) async fn health(call: Call) -> CallResult<Health> {
         no_quorum: (!has_quorum(status)).then(|| explain_no_quorum(status)),
         is_unproven,
         spare_voters: status.spare_voters,
-        placement: status.placement.as_ref().map(PlacementJson::from),
+        placement: PlacementJson::of(status),
         drill_targets: targets.map(|target| target.name.clone()).collect(),
         backup_ms: status.restart_readiness.as_ref().map_or(0, |it| it.backup_ms),
         restorable_until_ms: status

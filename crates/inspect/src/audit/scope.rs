@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_analysis::account::account_in;
+use conclave_analysis::account::{CallerAccount, account_in};
 use conclave_analysis::key_scope::KeyScope;
 use conclave_audit::accounts::caller_account;
 use conclave_audit::aliases::AliasHistory;
@@ -62,6 +62,9 @@ async fn key_resources(
     let metadata = match describe_key(client, &key).await {
         // The history of a key outlives the key.
         Err(error) if error.name() == Exception::NotFound.name() && !is_alias(&key) => {
+            if is_of_other_account(client, &key).await? {
+                return Ok((key, Vec::new()));
+            }
             let request = GetKeyTombstoneRequest { key_id: key };
             let tombstone = except(NOT_FOUND, client.get_key_tombstone(request).await)?;
             return Ok((tombstone.ok_or(error)?.value.key_id, Vec::new()));
@@ -81,4 +84,12 @@ async fn key_resources(
         metadata.arn.rsplit_once(':').ok_or(InspectError::Protocol("malformed ARN"))?;
     let aliases = metadata.aliases.iter().map(|alias| format!("{prefix}:{alias}")).collect();
     Ok((metadata.arn, aliases))
+}
+
+/// Whether `key` is an ARN in an account whose keys the caller cannot describe. The caller's part of
+/// the log may still have entries about such a key.
+async fn is_of_other_account(client: &Client, key: &str) -> Result<bool, InspectError> {
+    let Some(account) = account_in(key) else { return Ok(false) };
+    let caller = client.get_caller_identity(GetCallerIdentityRequest {}).await?.value;
+    Ok(account != caller.account && CallerAccount::of_identity(&caller) != CallerAccount::Only)
 }

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use super::history::{for_each_line, open};
 use crate::{
     app::App,
+    commands::scope::Scope,
     error::CliError,
     files::skipped,
     output::{lines, printable, stdout_for_json, table},
@@ -89,11 +90,20 @@ pub(super) async fn status(app: &App) -> Result<(), CliError> {
         })
     };
     let targets: Value = head.shipped.iter().map(target_json).collect();
-    let json =
-        json!({ "node": head.node, "size": head.size, "first": head.first, "targets": targets });
+    let omits_targets = head.shipped.is_empty() && Scope::of_log(app).await?.is_account();
+    let json = json!({
+        "node": head.node,
+        "size": head.size,
+        "first": head.first,
+        "targets": targets,
+        "omits_targets": omits_targets,
+    });
     app.show(&json, |out| {
         let counts = [("entries", head.size.to_string()), ("archived", head.first.to_string())];
         write!(out, "{}", lines(counts))?;
+        if omits_targets {
+            return writeln!(out, "Only the first account sees where the log is shipped.");
+        }
         if head.shipped.is_empty() {
             return writeln!(out, "No shipping target is configured.");
         }
