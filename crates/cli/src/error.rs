@@ -317,6 +317,14 @@ fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
             "Only a key from `conclave key create --multi-region` can have replicas. For a replica, \
              `conclave key describe KEY` shows the primary, and what to do if it is lost."
         }
+        // As in AWS KMS, these two refusals have no message.
+        (_, Some(Exception::UnsupportedOperation)) if refusal.message.is_empty() => {
+            "Only symmetric encryption keys can be rotated. For a key pair or an HMAC key, create a \
+             new key and move the alias to it."
+        }
+        (_, Some(Exception::Validation)) if refusal.message.is_empty() => {
+            "The peer's public key is malformed, or is not on the key's curve."
+        }
         (_, Some(Exception::Disabled)) => "A key administrator can run `conclave key enable KEY`.",
         (_, Some(Exception::InvalidCiphertext)) => {
             "The ciphertext is damaged or from another cluster, or the encryption context differs. \

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use conclave_proto::Exception;
+use conclave_proto::{Exception, RefusalCause};
 use tokio::time::Instant;
 use tonic::{Request, Response, metadata::AsciiMetadataValue};
 
@@ -25,6 +25,8 @@ use crate::{
 
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// A client hold lasts for minutes or hours, and each refused attempt leaves an audit entry.
+const HELD_BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// An attempt gets a fraction of the call's timeout, so that a hanging node leaves time for other
 /// nodes. The minimum gives a slow node time to respond.
@@ -267,6 +269,14 @@ impl RetryState {
                 return (end < self.timeout).then_some(DECLINED_PAUSE);
             }
         }
+        // All nodes agree on a hold, so the next one would refuse too.
+        if self.failures.last().and_then(EndpointFailure::cause) == Some(RefusalCause::ClientsHeld)
+        {
+            self.permanent_in_round = 0;
+            self.backoff = (self.backoff * 2).clamp(BACKOFF_MAX, HELD_BACKOFF_MAX);
+            let left = latest.saturating_sub(self.started.elapsed() + BACKOFF_MAX);
+            return (left >= BACKOFF_MAX).then_some(self.backoff.min(left));
+        }
         // Pause only between rounds.
         if !self.attempts.is_multiple_of(self.order.len()) {
             return Some(Duration::ZERO);
@@ -274,7 +284,7 @@ impl RetryState {
         if std::mem::take(&mut self.permanent_in_round) == self.order.len() {
             return None;
         }
-        let pause = self.backoff;
+        let pause = self.backoff.min(BACKOFF_MAX);
         self.backoff = (pause * 2).min(BACKOFF_MAX);
         (self.started.elapsed() + pause < latest).then_some(pause)
     }
@@ -306,6 +316,24 @@ mod tests {
         assert_eq!(limit_with(seconds(3)), seconds(3));
         assert!((seconds(5)..seconds(30)).contains(&limit_with(seconds(30))));
         assert!((seconds(150)..seconds(900)).contains(&limit_with(seconds(900))));
+    }
+
+    #[test]
+    fn a_held_client_asks_rarely_but_until_the_end_of_its_call() {
+        let (id, timeout) = (RequestId::random(), Duration::from_secs(30));
+        let mut retries =
+            RetryState::new(CallKind::Write, id, vec![0, 1, 2], Repetition::Failover, timeout);
+        let endpoint =
+            "127.0.0.1:1".parse::<Endpoint>().unwrap().with_cause(Some(RefusalCause::ClientsHeld));
+        let name = Some(Exception::KeyUnavailable.name().to_owned());
+        retries.failures.push(EndpointFailure { endpoint, name, message: String::new() });
+        retries.attempts = 1;
+        while let Some(pause) = retries.next_delay() {
+            retries.started -= pause;
+            retries.attempts += 1;
+        }
+        assert!(retries.attempts <= 13, "{}", retries.attempts);
+        assert!(retries.elapsed() > timeout - Duration::from_secs(1));
     }
 
     #[test]
