@@ -60,6 +60,31 @@ pub(super) fn check_names(owner: &Person<'_>) {
     }
 }
 
+/// What a reader cannot see is not called absent. `key` is the ARN of a key of `owner`.
+pub(super) fn check_hidden_parts(admin: &Person<'_>, owner: &Person<'_>, key: &str) {
+    for command in ["list", "usage"] {
+        assert!(read_text(admin, &format!("audit {command} {key}")).contains("Encrypt"));
+    }
+    assert!(read_text(admin, "audit status").contains("No shipping target"));
+    assert!(read_text(owner, "audit status").contains("Only the first account"));
+    assert_eq!(owner.succeed("audit status")["omits_targets"], true);
+}
+
+pub(super) fn check_refused_keys(owner: &Person<'_>) {
+    owner.succeed("key create --alias mac --spec HMAC_256 --usage GENERATE_VERIFY_MAC");
+    let refused =
+        owner.sign_in(owner.cluster.cli()).args(["key", "rotate", "mac"]).output().unwrap();
+    let text = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success() && text.contains("Only symmetric"), "{text}");
+
+    let statement = json!({ "Effect": "Allow", "Principal": { "AWS": OWNER_ID }, "Action": "kms:PutKeyPolicy", "Resource": "*" });
+    owner.save("blind.json", &policy(json!([statement])));
+    owner.succeed("key policy put mac --in blind.json");
+    owner.fail("key describe mac", "AccessDeniedException");
+    owner.succeed("key policy put mac --in shared.json");
+    owner.succeed("key describe mac");
+}
+
 pub(super) fn check_last_removal(admin: &Person<'_>) {
     admin.succeed("account create fig --keys-max 1 --operator fig.ada --operator fig.ben");
     admin.succeed("pki issue client fig.ada --dir pki --days 1");

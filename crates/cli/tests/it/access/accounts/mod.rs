@@ -313,5 +313,7 @@ fn two_teams_share_a_key_and_learn_nothing_else_about_each_other() {
     let service = Person { cluster: &cluster, files: "service/client".into() };
     mistakes::check_explanations(&owner, &user, &service, &shared);
     mistakes::check_names(&owner);
+    mistakes::check_hidden_parts(&admin, &owner, &owner_key);
+    mistakes::check_refused_keys(&owner);
     mistakes::check_last_removal(&admin);
 }
