@@ -7,7 +7,7 @@
 //! 2. `check.rs` turns each resource of the request into a *check*, and evaluates the check.
 //!    `sharing.rs` admits a key of another account to a check.
 //! 3. If a check fails only for lack of approvals, or the request needs a second person,
-//!    `approvals.rs` counts the approvals of the request, or opens an approval request.
+//!    `approvals` counts the approvals of the request, or opens an approval request.
 //!
 //! Each record read is a guard. After a concurrent change of a policy, a role or a grant, the
 //! request's transaction conflicts, and the server decides the request again.

@@ -1,4 +1,4 @@
-//! ListApprovals, Approve and DeleteApproval. `engine/authorize/approvals.rs` opens and uses the
+//! ListApprovals, Approve and DeleteApproval. `engine/authorize/approvals` opens and uses the
 //! approval requests.
 
 use std::collections::BTreeSet;
