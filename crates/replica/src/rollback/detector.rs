@@ -22,6 +22,8 @@
 //! 3. `save` writes the positions to a small file once per second, because all nodes may lose power
 //!    together. So a rollback by less than a second goes undetected if all other nodes lose their
 //!    memory at the same time.
+//! 4. A node that has found its own rollback notes that in the same file, under its own Raft id. Its
+//!    next run may not reach the voter that knew, or may have a higher position from a later term.
 //!
 //! An attacker who rolls back a disk could also edit the files of the other nodes. So the file has
 //! a MAC, and a node refuses its whole disk if the MAC is wrong.
@@ -182,6 +184,18 @@ impl RollbackDetector {
         boot_id: u64,
     ) -> Option<DiskPosition> {
         self.seen().by_id.get(&raft_id).map(|known| known.highest_in_other_runs(boot_id))
+    }
+
+    /// Notes that this node's disk was rolled back from the position `seen`.
+    pub(crate) fn record_own_rollback(&self, own_id: RaftId, seen: DiskPosition) {
+        let mut positions = self.seen();
+        positions.by_id.insert(own_id, PeerPosition { current: seen, ..PeerPosition::default() });
+        positions.is_saved = false;
+    }
+
+    /// The position that this node's disk was rolled back from, if any run has found a rollback.
+    pub(crate) fn own_rollback(&self, own_id: RaftId) -> Option<DiskPosition> {
+        self.seen().by_id.get(&own_id).map(|known| known.current)
     }
 
     /// Writes the file if a position has changed. Does nothing while a sealed node lacks the MAC key.

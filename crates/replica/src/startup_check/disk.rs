@@ -3,7 +3,7 @@
 //! A node that was restored from an old disk image has forgotten votes and acknowledged entries,
 //! and must not vote again. Each voter remembers the highest *disk position* (durable vote and log
 //! end) that this node has reported. If a voter has seen more than the disk had at the start, the
-//! node stops.
+//! node stops, and so does every later run on this disk.
 //!
 //! `check_disk` runs before the node's first vote. The wait for silent voters is limited, so that a
 //! voter that is down cannot block the start. `check_disk_late` keeps asking the silent voters
@@ -20,6 +20,7 @@ use super::voters::{RETRY_INTERVAL, RPC_TIMEOUT, Voters};
 use crate::core::{Core, stop_replica};
 use crate::network::is_connection_refused;
 use crate::rollback::DiskPosition;
+use crate::tasks::run_blocking;
 use crate::types::{PeerNode, RaftId};
 
 /// Shortens the wait if all silent voters refuse connections. Such voters are down or sealed
@@ -27,6 +28,9 @@ use crate::types::{PeerNode, RaftId};
 const REFUSED_WAIT_DIVISOR: u32 = 5;
 /// The retry interval after this node has begun to vote.
 const LATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const ROLLBACK_ADVICE: &str = "The node must not vote again, or acknowledged writes could be \
+    lost. Keep the disk until the other nodes serve. Then start this node with an empty data \
+    directory, and run `conclave node replace`";
 
 /// The check has failed, or the node is shutting down.
 pub(super) struct Stopped;
@@ -38,6 +42,14 @@ pub(super) async fn check_disk(
     position: DiskPosition,
     mut silent: Voters,
 ) -> Result<Voters, Stopped> {
+    if let Some(seen) = core.rollback.own_rollback(core.own_id()) {
+        let reason = format!(
+            "this node's disk was rolled back from {seen}, as an earlier start has found. \
+             {ROLLBACK_ADVICE}"
+        );
+        stop_replica(core, reason);
+        return Err(Stopped);
+    }
     let began = Instant::now();
     loop {
         let all_refuse = check_disk_once(core, position, &mut silent).await?;
@@ -93,15 +105,23 @@ async fn check_disk_once(
             let voter = node.map(|node| node.name).unwrap_or_default();
             let reason = format!(
                 "this node's disk was rolled back to {position}, but {voter} has seen {seen}. \
-                 The node must not vote again, or acknowledged writes could be lost. Keep the disk \
-                 until the other nodes serve. Then start this node with an empty data directory, \
-                 and run `conclave node replace`"
+                 {ROLLBACK_ADVICE}"
             );
+            save_own_rollback(core, seen).await;
             stop_replica(core, reason);
             return Err(Stopped);
         }
     }
     Ok(all_refuse)
+}
+
+/// Makes the finding durable, because a service manager starts a stopped node again.
+async fn save_own_rollback(core: &Core, seen: DiskPosition) {
+    core.rollback.record_own_rollback(core.own_id(), seen);
+    let rollback = core.rollback.clone();
+    if let Some(Err(error)) = run_blocking(move || rollback.save()).await {
+        tracing::error!(%error, "cannot note the rollback on this node's disk: do not start this node again");
+    }
 }
 
 /// The highest position of this node's disk that a voter has seen.

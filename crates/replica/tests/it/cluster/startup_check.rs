@@ -105,6 +105,29 @@ async fn a_rolled_back_node_neither_votes_nor_acknowledges() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_found_its_rollback_stops_again_without_a_witness() {
+    let mut cluster = Cluster::initialized(3, PLAIN).await;
+    let back = cluster.leader().await % 3 + 1;
+    cluster.converge().await;
+    let image = tempfile::tempdir().unwrap();
+    cluster.stop(back).await;
+    copy(&cluster.data_dir(back), image.path());
+    cluster.start(back).await;
+    commit_with(&cluster, back, 0..20).await;
+    cluster.converge().await;
+    cluster.stop(back).await;
+    restore(&cluster, back, image.path());
+    cluster.start(back).await;
+    stops(&cluster, back, "rolled back").await;
+
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    cluster.start(back).await;
+    stops(&cluster, back, "an earlier start").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_while_all_nodes_were_down_is_detected() {
     let mut cluster = Cluster::initialized(3, PLAIN).await;
     let via = cluster.leader().await;
