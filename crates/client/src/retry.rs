@@ -38,6 +38,9 @@ const ATTEMPTS_PER_CALL: u32 = 3;
 const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
 const LAST_ATTEMPT_DIVISOR: u32 = 20;
 
+/// The oldest retry that a node serves.
+const ATTEMPT_AGE_MAX: Duration = Duration::from_secs(30);
+
 /// The pause after the only node has declined a request. The node audits a declined attempt to
 /// unseal, and allows one such attempt a second.
 const DECLINED_PAUSE: Duration = Duration::from_secs(1);
@@ -82,6 +85,8 @@ pub(crate) struct RetryState {
     /// The start of the first attempt that may have reached a node. Later attempts report the time
     /// since then, so a node can tell whether the cluster may have forgotten the request id.
     first_sent: Option<Instant>,
+    /// The start of the first attempt that may have been executed.
+    first_unanswered: Option<Instant>,
     /// The start of the newest attempt.
     attempt_began: Instant,
     /// Whether a node may have executed one of the failed attempts.
@@ -113,6 +118,7 @@ impl RetryState {
             open: Vec::new(),
             backoff: BACKOFF_MIN,
             first_sent: None,
+            first_unanswered: None,
             attempt_began: now,
             possibly_applied: false,
             permanent_in_round: 0,
@@ -149,6 +155,7 @@ impl RetryState {
         // An earlier attempt is still running, and may have reached its node.
         if !self.open.is_empty() {
             self.first_sent.get_or_insert(self.attempt_began);
+            self.first_unanswered.get_or_insert(self.attempt_began);
         }
         self.open.push(self.node());
         self.attempt_began = Instant::now();
@@ -158,12 +165,23 @@ impl RetryState {
         // Ids rarely repeat, so keep them out of the HPACK table.
         id.set_sensitive(true);
         metadata.insert(REQUEST_ID, id);
-        if let Some(first) = self.first_sent {
+        if let Some(age) = self.age() {
             // An age of 0 would mean the first attempt.
-            let age_ms = u64::try_from(first.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
+            let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX).max(1);
             metadata.insert(ATTEMPT_AGE_MS, age_ms.into());
         }
         request
+    }
+
+    /// The age that the next attempt reports, if it is a retry. Nodes refuse an old retry, so a long
+    /// call leaves out the attempts that cannot have changed anything.
+    fn age(&self) -> Option<Duration> {
+        let age = self.first_sent?.elapsed();
+        if age <= ATTEMPT_AGE_MAX {
+            return Some(age);
+        }
+        let first_change = self.first_unanswered.filter(|_| self.kind != CallKind::Read);
+        Some(first_change.map_or(Duration::ZERO, |began| began.elapsed()))
     }
 
     pub(crate) fn attempt_timeout(&self) -> Duration {
@@ -242,6 +260,9 @@ impl RetryState {
         self.permanent_in_round += usize::from(failed.permanent);
         if failed.possibly_applied || failed.failure.name.is_some() {
             self.first_sent.get_or_insert(self.attempt_began);
+        }
+        if failed.possibly_applied {
+            self.first_unanswered.get_or_insert(self.attempt_began);
         }
         // The end of the call has cut the attempt short, so an earlier failure tells more.
         let is_cut_short = failed.timed_out_after.is_some_and(|time| time < ATTEMPT_TIMEOUT_MIN);
@@ -337,6 +358,30 @@ mod tests {
     }
 
     #[test]
+    fn only_a_change_that_may_have_run_gets_too_old_for_a_retry() {
+        let is_too_old = |kind, possibly_applied| {
+            let (id, timeout) = (RequestId::random(), Duration::from_secs(120));
+            let mut retries = RetryState::new(kind, id, vec![0], Repetition::Failover, timeout);
+            retries.attempt_began -= ATTEMPT_AGE_MAX + Duration::from_secs(1);
+            let failure = EndpointFailure {
+                endpoint: "127.0.0.1:1".parse().unwrap(),
+                name: Some(Exception::KeyUnavailable.name().to_owned()),
+                message: String::new(),
+            };
+            retries.record_failure(FailedAttempt {
+                failure,
+                possibly_applied,
+                permanent: false,
+                timed_out_after: None,
+            });
+            retries.age().unwrap() > ATTEMPT_AGE_MAX
+        };
+        assert!(is_too_old(CallKind::Write, true));
+        assert!(!is_too_old(CallKind::Write, false));
+        assert!(!is_too_old(CallKind::Read, true));
+    }
+
+    #[test]
     fn no_attempt_begins_that_has_no_time_to_be_answered() {
         let pause = |limit_ms, ago_ms, attempts| {
             let now = Instant::now();
@@ -350,6 +395,7 @@ mod tests {
                 open: Vec::new(),
                 backoff: BACKOFF_MIN,
                 first_sent: None,
+                first_unanswered: None,
                 attempt_began: now,
                 possibly_applied: false,
                 permanent_in_round: 0,
