@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use conclave_proto::{Exception, RefusalCause};
 use tokio::time::Instant;
-use tonic::{Request, Response, metadata::AsciiMetadataValue};
+use tonic::{Code, Request, Response, metadata::AsciiMetadataValue};
 
 use crate::{
     attempt::{ATTEMPT_AGE_MS, AttemptError, FailedAttempt, REQUEST_ID, revision},
@@ -245,10 +245,12 @@ impl RetryState {
         match self.kind {
             CallKind::Read => true,
             // The cluster stores the outcome of a change under the request id, even a refusal, so
-            // all attempts get the same outcome. The exception is the denial of an unknown
-            // principal, which is not stored and has no revision (log position).
+            // all attempts get the same outcome. The exceptions are an unknown principal and a
+            // refused credential, such as an expired one. These have no revision (log position).
             CallKind::Write => {
-                refusal.revision.is_some() || refusal.name != Exception::AccessDenied.name()
+                let is_about_caller = refusal.name == Exception::AccessDenied.name()
+                    || refusal.code == Code::Unauthenticated;
+                refusal.revision.is_some() || !is_about_caller
             }
             // An earlier attempt may still be running at another node.
             CallKind::Procedure => false,

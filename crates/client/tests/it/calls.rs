@@ -145,6 +145,21 @@ async fn a_denial_without_a_revision_does_not_hide_an_unknown_outcome() {
 }
 
 #[tokio::test]
+async fn credentials_that_expire_before_the_retry_do_not_hide_an_unknown_outcome() {
+    let cluster = Cluster::new("c1");
+    let response = |number| match number {
+        0 => ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
+        _ => ScriptedResponse::Error(Code::Unauthenticated, "ExpiredTokenException", ""),
+    };
+    let (endpoint, _) = cluster.node(response).await;
+    let client = cluster.client(&[&endpoint], 5_000);
+    let error = client.enable_key(enable()).await.unwrap_err();
+    assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
+    let error = client.enable_key(enable()).await.unwrap_err();
+    assert!(matches!(error, ClientError::Refused(_)), "{error}");
+}
+
+#[tokio::test]
 async fn an_unanswered_attempt_does_not_prevent_the_fallback() {
     let cluster = Cluster::new("c1");
     for accepts_previous in [true, false] {
