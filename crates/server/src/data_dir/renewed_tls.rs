@@ -32,11 +32,9 @@ pub(crate) fn put(data_dir: &Path, contents: &[u8], parent: &Identity) -> Result
     write_atomically(&path, contents)
 }
 
-/// The unverified certificates in the previous file and in the configured files, in this order.
-pub(crate) fn earlier_certificates(configured: &TlsFiles, data_dir: &Path) -> Vec<Identity> {
-    let previous = identity_in(&Certificates::previous_file(&data_dir.join(NAME)));
-    let configured = TlsPem::read(configured).ok().and_then(|pem| pem.identity().ok());
-    previous.into_iter().chain(configured).collect()
+/// The unverified certificate in the previous file.
+pub(crate) fn previous_certificate(data_dir: &Path) -> Option<Identity> {
+    identity_in(&Certificates::previous_file(&data_dir.join(NAME)))
 }
 
 /// Also deletes the remains of an interrupted write.

@@ -18,8 +18,8 @@ use conclave_input::time::DAY_SECS;
 use conclave_input::time::unix_secs;
 use conclave_neighbour::Neighbour;
 use conclave_pki::{
-    ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
-    api_server_config, peer_server_config, sigv4_server_config,
+    ClusterName, ConfigError, Expiry, Identity, IdentityKind, MaterialError, TlsFiles, TlsMaterial,
+    TlsPem, api_server_config, peer_server_config, sigv4_server_config,
 };
 use conclave_platform::signals::Hangups;
 use parking_lot::Mutex;
@@ -156,9 +156,14 @@ impl Certificates {
         *self.refusal.lock() = reason;
     }
 
+    /// The configured certificate that was accepted last, which may have expired. Reads no file.
+    pub async fn configured_identity(&self) -> Result<Identity, MaterialError> {
+        self.configured.lock().await.identity()
+    }
+
     /// The first line for the file of a successor of the active certificate.
     pub async fn renewed_heading(&self) -> Result<String, MaterialError> {
-        Ok(heading(&self.configured.lock().await.identity()?))
+        Ok(heading(&self.configured_identity().await?))
     }
 
     /// Checks the `contents` of a renewed file, awaits `store`, and activates the certificate.

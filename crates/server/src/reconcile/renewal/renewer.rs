@@ -234,10 +234,12 @@ async fn commit_renewal(
 
 /// The unexpired ancestors of `present` that the node still has, the newest first.
 async fn earlier_certificates(node: &Node, present: &Identity, now: i64) -> Vec<Identity> {
-    let configured = node.config.tls.clone();
     let data_dir = node.config.data_dir.clone();
-    let read = move || renewed_tls::earlier_certificates(&configured, &data_dir);
-    let mut earlier = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+    let read = move || renewed_tls::previous_certificate(&data_dir);
+    let previous = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+    // From memory, because the configured files may be on a mount that hangs.
+    let configured = node.certificates.configured_identity().await.ok();
+    let mut earlier: Vec<Identity> = previous.into_iter().chain(configured).collect();
     earlier.retain(|it| it.lineage().may_precede(present.lineage()) && now <= it.not_after());
     earlier
 }

@@ -71,6 +71,18 @@ fn a_node_starts_with_its_renewed_certificate_until_operators_configure_another(
 }
 
 #[test]
+fn a_node_renews_while_its_configured_files_hang() {
+    let cluster = Cluster::start(1);
+    let first = configured(&cluster, "n1");
+    // Opening a pipe without a writer blocks, like a mount whose server is gone.
+    let file = cluster.node("n1").config.with_file_name("node.pem");
+    fs::remove_file(&file).unwrap();
+    run(std::process::Command::new("mkfifo").arg(&file));
+    enable_ca(&cluster, 20);
+    assert!(wait_successor(&cluster, "n1", &first).is_from_issuing_ca());
+}
+
+#[test]
 fn each_obstacle_to_a_renewal_is_a_finding() {
     let cluster = Cluster::start(1);
     let first = configure_ending(&cluster, "n1", 200);
