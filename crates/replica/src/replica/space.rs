@@ -33,12 +33,8 @@ impl Replica {
     /// [measurement](Self::measure_audit_growth). `None` without a day of history.
     pub fn disk_days_left(&self) -> Option<u32> {
         let bytes_per_day = (*self.core.audit_bytes_per_day.lock())?;
-        let usable_bytes = match self.reserve() {
-            ReserveStatus { state: ReserveState::Released, .. } => 0,
-            ReserveStatus { free_bytes: u64::MAX, .. } => return None,
-            ReserveStatus { free_bytes, .. } => free_bytes.saturating_sub(FREE_BYTES_MIN),
-        };
-        Some((usable_bytes / bytes_per_day.max(1)).try_into().unwrap_or(u32::MAX))
+        let usable = usable_bytes(self.reserve(), self.core.snapshots.bytes())?;
+        Some((usable / bytes_per_day.max(1)).try_into().unwrap_or(u32::MAX))
     }
 
     /// Measures the growth of the audit log up to the cluster time `now_ms`. Blocks.
@@ -54,6 +50,18 @@ impl Replica {
         let rate = bytes_per_day(&segments, age_ms)?;
         *self.core.audit_bytes_per_day.lock() = rate;
         Ok(())
+    }
+}
+
+/// The space that the audit log can take before the node releases its reserve. The next snapshot
+/// needs room beside the current one. `None` if the file system does not tell.
+fn usable_bytes(reserve: ReserveStatus, snapshot_bytes: u64) -> Option<u64> {
+    match reserve {
+        ReserveStatus { state: ReserveState::Released, .. } => Some(0),
+        ReserveStatus { free_bytes: u64::MAX, .. } => None,
+        ReserveStatus { free_bytes, .. } => {
+            Some(free_bytes.saturating_sub(FREE_BYTES_MIN + snapshot_bytes))
+        }
     }
 }
 
@@ -93,6 +101,18 @@ mod tests {
             Ok(hours * DAY_MS / 24)
         });
         (rate.unwrap(), reads)
+    }
+
+    #[test]
+    fn the_forecast_leaves_room_for_the_next_snapshot() {
+        let reserve = ReserveStatus {
+            state: ReserveState::Held,
+            held_bytes: 0,
+            wanted_bytes: 0,
+            free_bytes: FREE_BYTES_MIN + 500,
+        };
+        let usable = [0, 400, 600].map(|snapshot_bytes| usable_bytes(reserve, snapshot_bytes));
+        assert_eq!(usable, [Some(500), Some(100), Some(0)]);
     }
 
     #[test]
