@@ -1,7 +1,7 @@
 //! Renews a certificate in time, for the agent and for `conclave certificate renew --watch`.
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::ops::Range;
 
 use conclave_client::{Client, ClientError};
 use conclave_pki::issuing::renewal_time;
@@ -24,6 +24,21 @@ pub(crate) struct RenewalPolicy {
     pub(crate) is_demanded: bool,
 }
 
+/// The time from the start of an attempt in which no further attempt begins.
+struct RenewalBackoff {
+    /// The pause ends early when somebody else replaces this certificate.
+    certificate: Identity,
+    /// In Unix seconds. A pause can last for days, and the monotonic clock stands still while the
+    /// machine is suspended.
+    period: Range<i64>,
+}
+
+impl RenewalBackoff {
+    fn holds(&self, present: &Identity) -> bool {
+        self.certificate == *present && self.period.contains(&now_secs())
+    }
+}
+
 /// Renews each certificate in the middle of its life. `log` gets each renewal and each failure.
 pub(crate) async fn renew_forever(
     client: &Client,
@@ -31,8 +46,7 @@ pub(crate) async fn renew_forever(
     policy: RenewalPolicy,
     log: impl Fn(&str),
 ) -> Infallible {
-    // A pause ends early when somebody else replaces the certificate.
-    let mut pause: Option<(Identity, Instant)> = None;
+    let mut pause: Option<RenewalBackoff> = None;
     loop {
         if let Ok(true) = read_files(files, |files| staged_path(&files.key).exists()).await {
             // The lock finishes an interrupted renewal. The next renewal reports any failure.
@@ -43,13 +57,13 @@ pub(crate) async fn renew_forever(
             && !pair.awaits_successor()
         {
             let present = pair.tls.identity();
-            let is_paused = |(of, until): &(Identity, _)| of == present && Instant::now() < *until;
+            let is_paused = pause.as_ref().is_some_and(|pause| pause.holds(present));
             let is_due =
                 now_secs() >= renewal_time(present) && policy.issuers.require(present).is_ok();
-            if (is_due || pair.set_aside.is_some()) && !pause.as_ref().is_some_and(is_paused) {
+            if (is_due || pair.set_aside.is_some()) && !is_paused {
+                let began = now_secs();
                 let (certificate, seconds) = attempt(client, files, present, policy, &log).await;
-                let length = Duration::from_secs(seconds.max(0).unsigned_abs());
-                pause = Some((certificate, Instant::now() + length));
+                pause = Some(RenewalBackoff { certificate, period: began..began + seconds });
             }
         }
         tokio::time::sleep(POLL_INTERVAL / 2).await;

@@ -5,9 +5,11 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Stdio};
 
+use conclave_faults::Clock;
 use conclave_input::time::unix_time;
+use conclave_prerequisites::has;
 
-use super::{command_as, enable_ca, path, succeed};
+use super::{command_as, enable_ca, path, serial_in, succeed};
 use crate::harness::{Cluster, LONG, json, wait_for};
 
 pub(super) struct Process(pub(super) Child);
@@ -68,4 +70,30 @@ fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
     let _restarted = start("pki/key-user", "agent --socket agent.sock", "agent.log");
     let response = ask_agent(wait_for("the restarted agent", LONG, || connect().ok()));
     assert!(response.starts_with("HTTP/1.1 200 "), "{response}\n{}", read("agent.log"));
+}
+
+/// A shift of the wall clock alone is what a process sees of a suspension.
+#[test]
+fn a_watcher_renews_after_its_machine_was_suspended() {
+    const HOUR: i64 = 3_600;
+    if !has("libfaketime", Clock::find_library().is_ok()) {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    enable_ca(&cluster, "1d");
+    json(&mut command_as(&cluster, "pki/key-user", "certificate renew")).unwrap();
+    let clock = Clock::create(path(&cluster, "clock")).unwrap();
+    clock.shift(13 * HOUR).unwrap();
+    let mut command = command_as(&cluster, "pki/key-user", "certificate renew --watch");
+    let log = path(&cluster, "watch.log");
+    command.envs(clock.env()).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
+    let _watcher = Process(command.spawn().unwrap());
+    let count = || fs::read_to_string(&log).unwrap().matches("renewed the certificate").count();
+    wait_for("the first renewal", LONG, || (count() == 1).then_some(()));
+    let renewed = serial_in(&cluster, "pki/key-user.pem");
+
+    // The pause after a renewal is a quarter of the lifetime.
+    clock.shift(20 * HOUR).unwrap();
+    wait_for("the second renewal", LONG, || (count() == 2).then_some(()));
+    assert_ne!(serial_in(&cluster, "pki/key-user.pem"), renewed);
 }
