@@ -93,6 +93,9 @@ pub(crate) enum CliError {
         "invalid response from the service ({0}); check that the nodes and this command have the same version"
     )]
     Protocol(&'static str),
+    /// The domain has issued and recorded a certificate that this client refuses.
+    #[error("the new certificate is unusable, and was not saved: {0}")]
+    UnusableCertificate(MaterialError),
     /// The command stopped for another reason, such as a wrong start code.
     #[error("{0}")]
     NotDone(String),
@@ -178,6 +181,7 @@ impl CliError {
             | Self::Server(_)
             | Self::Protocol(_)
             | Self::NotFound(_)
+            | Self::UnusableCertificate(_)
             | Self::NotDone(_) => 1,
             Self::Client(ClientError::Unreachable { .. })
             | Self::Unreachable(_)
@@ -213,7 +217,7 @@ impl CliError {
             Self::NoMajority(_) => "NoMajority",
             Self::NoQuorum(_) => "NoQuorum",
             Self::Protocol(_) => "Protocol",
-            Self::NotDone(_) => "NotDone",
+            Self::UnusableCertificate(_) | Self::NotDone(_) => "NotDone",
             _ => "Usage",
         }
     }

@@ -191,9 +191,8 @@ pub(crate) fn check_issued(
 ) -> Result<TlsMaterial, CliError> {
     let (chain, kinds) = (chain_pem.as_bytes(), [IdentityKind::Client]);
     let checked = TlsMaterial::from_pem(ca, chain, key, &kinds, SystemTime::now());
-    checked.and_then(|new| new.check_replaces(old).map(|()| new)).map_err(|error| {
-        CliError::NotDone(format!("the new certificate is unusable, and was not saved: {error}"))
-    })
+    let checked = checked.and_then(|new| new.check_replaces(old).map(|()| new));
+    checked.map_err(CliError::UnusableCertificate)
 }
 
 async fn lock(files: &TlsFiles, timeout: Duration) -> Result<OpenFiles<LockedFiles>, CliError> {

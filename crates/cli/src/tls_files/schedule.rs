@@ -112,7 +112,14 @@ async fn attempt(
             "warning: cannot renew the certificate of {name}, which ends at {end}: {error}"
         ));
     }
-    (present.clone(), (left_secs / 10).min(3_600))
+    (present.clone(), retry_pause_secs(&error, left_secs))
+}
+
+/// The pause after a failed attempt. A certificate that the client refuses still counts towards
+/// the limit of its family, and hourly attempts would reach that limit within eleven days.
+fn retry_pause_secs(error: &CliError, left_secs: i64) -> i64 {
+    let was_issued = matches!(error, CliError::UnusableCertificate(_));
+    (left_secs / 10).min(if was_issued { 86_400 } else { 3_600 })
 }
 
 fn half_life_secs(certificate: &Identity) -> i64 {
@@ -125,4 +132,26 @@ fn lacks_ca(error: &ClientError) -> bool {
     refusal.code == Code::Unimplemented
         || refusal.name == Exception::UnsupportedOperation.name()
         || refusal.cause() == Some(RefusalCause::NoIssuingCa)
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_pki::MaterialError;
+
+    use super::*;
+
+    #[test]
+    fn unusable_certificates_do_not_fill_the_family() {
+        const FAMILY_MAX: usize = 256;
+        let unusable = CliError::UnusableCertificate(MaterialError::KeyMismatch);
+        for half_life_days in [1, 15, 45] {
+            let (mut left_secs, mut attempts) = (half_life_days * 86_400, 0);
+            while left_secs > 0 {
+                left_secs -= retry_pause_secs(&unusable, left_secs).max(1);
+                attempts += 1;
+            }
+            assert!(attempts < FAMILY_MAX, "{attempts} attempts in {half_life_days} days");
+        }
+        assert_eq!(retry_pause_secs(&CliError::NotDone(String::new()), 15 * 86_400), 3_600);
+    }
 }
