@@ -365,7 +365,7 @@ pub(crate) fn member_names(members: &[Member], ids: impl Iterator<Item = RaftId>
 
 /// Returns the status of a member, and whether the member proved to be open on the same connection.
 pub(crate) async fn fetch_member_status(
-    node: &Arc<Node>,
+    node: &Node,
     hosted: &HostedDomain,
     member: &Member,
 ) -> Option<(NodeStatusResponse, bool)> {

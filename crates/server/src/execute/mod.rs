@@ -4,6 +4,7 @@
 //! in `commit`, which decides again if a record has changed between the decision and the commit.
 
 pub(crate) mod accounts;
+mod clock_check;
 pub(crate) mod commit;
 pub(crate) mod compute_pool;
 pub(crate) mod decide;

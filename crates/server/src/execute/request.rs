@@ -1,7 +1,7 @@
 //! Executes a request, after `rpc` has throttled and parsed the request.
 //!
 //! 1. Refuse at once if the node has no quorum, or is drained or stopping. Full disks stop most
-//!    requests here too (`restriction.rs`).
+//!    requests here too (`restriction.rs`), and doubtful clocks a deletion (`clock_check.rs`).
 //! 2. Decide from the locally applied records (`decide.rs`). The result is a reply, and a
 //!    transaction with the writes and the audit entry.
 //! 3. Commit the transaction (`commit.rs`). If a record has changed since the decision, decide
@@ -23,10 +23,11 @@ use std::time::{Duration, Instant};
 use conclave_api::ExecutedRequest;
 use conclave_api::error::{ErrorKind, RequestError, internal, outcome_unknown, unavailable};
 use conclave_kms::links::LinkQuestion;
-use conclave_kms::{Caller, Decision, Plan, Request, Response};
+use conclave_kms::{Action, Caller, Decision, Plan, Request, Response};
 use conclave_replica::{Arrival, Readiness};
 
 use crate::disk_space::actions::{Fate, fate_of};
+use crate::execute::clock_check::check_clocks;
 use crate::execute::commit::{
     COMMIT_TIMEOUT, Committed, NextStep, Sender, commit_decision, read_barrier,
 };
@@ -102,6 +103,10 @@ async fn admit_and_commit(
     check_restriction(&hosted, request.action()).inspect_err(|_| {
         node.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
     })?;
+    if request.action() == Action::ScheduleKeyDeletion {
+        // Boxed to keep the future of each request small.
+        Box::pin(check_clocks(node, &hosted)).await?;
+    }
     let mut options = CommitOptions { voters: None, commits_refused_credential: false, arrival };
     // A costly request would take a turn of the name's owner, or a read barrier, before its decision.
     if request.is_costly() && may_refuse_credential(&hosted, caller, &request) {

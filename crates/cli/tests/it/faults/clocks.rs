@@ -201,6 +201,39 @@ fn opening_under_a_wrong_clock_warns_and_the_standstill_fails_doctor_and_keeps_b
     assert_eq!(count_backups(&cluster, &backups), 2);
 }
 
+#[test]
+#[ignore = "long: a further fault"]
+fn no_deletion_is_dated_by_one_slow_clock_while_a_voter_is_down() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(NODES);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let id = key(&cluster, &["create"]).unwrap()["key_id"].as_str().unwrap().to_owned();
+    ["n1", "n2", "n3"].iter().for_each(|id| cluster.terminate(id));
+    for index in [0, 2] {
+        clocks[index].shift(8 * DAY).unwrap();
+    }
+    ["n1", "n2"].iter().for_each(|id| cluster.restart(id));
+    cluster.unseal_all(&["n1", "n2"]);
+    let schedule = |cluster: &Cluster, node: &str| {
+        let mut command = cluster.cli_at(node);
+        command.args(["--timeout", "3", "--output", "json", "key", "schedule-deletion", &id]);
+        json(command.args(["--days", "7"]))
+    };
+    for node in ["n1", "n2"] {
+        wait_for("the refusal", LONG, || {
+            schedule(&cluster, node).unwrap_err().contains("clocks disagree").then_some(())
+        });
+    }
+
+    cluster.restart("n3");
+    cluster.unseal_all(&["n3"]);
+    wait_for("the deletion's date", LONG, || schedule(&cluster, "n2").ok());
+    let deletion_ms = key(&cluster, &["describe", &id]).unwrap()["deletion_ms"].as_u64().unwrap();
+    assert!(deletion_ms > now_ms() + 14 * DAY_MS);
+}
+
 /// Approvals count only from the last addition or removal of a name. A fast clock must not move
 /// that time into the future.
 #[test]
