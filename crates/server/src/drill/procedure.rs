@@ -98,7 +98,7 @@ pub(crate) async fn start_drill(
         ("faults", faults.join(",")),
         ("leaseMs", plan.lease_ms.to_string()),
     ];
-    if matches!(plan.scope, Scope::Zone { .. } | Scope::Region(_)) {
+    if plan.scope.is_place() {
         parameters.push(("scope", plan.target.clone()));
     }
     let names: Vec<_> = drill.targets.iter().map(|target| target.name.as_str()).collect();
@@ -209,15 +209,17 @@ pub(crate) async fn list_drills(
 }
 
 /// Selects the voters in the plan's scope. Only a node with an HSM or a KMS stops, because any other
-/// node would need people to open again. A node that would start fenced does not stop either.
+/// node would need people to open again. A node that would start fenced does not stop either. A lost
+/// zone or region closes no connection, so its nodes fall silent.
 fn find_targets(
     plan: &DrillPlan,
     status: &StatusResponse,
     starts_fenced: bool,
 ) -> Result<Vec<DrillTarget>, RequestError> {
+    let must_isolate = starts_fenced || plan.isolate || plan.scope.is_place();
     let target = |node: &NodeStatus| {
         let opens_alone = SealKind::parse(&node.seal).is_some_and(SealKind::is_automatic);
-        let fault = if opens_alone && !starts_fenced && !plan.isolate { "stop" } else { "isolate" };
+        let fault = if opens_alone && !must_isolate { "stop" } else { "isolate" };
         DrillTarget { name: node.id.clone(), fault: fault.to_owned() }
     };
     Ok(plan.scope.select(status)?.into_iter().map(target).collect())
@@ -342,17 +344,20 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_stopped_only_if_it_would_return_by_itself() {
-        let fault = |seal: SealKind, starts_fenced| {
+    fn a_node_is_stopped_only_alone_and_if_it_would_return_by_itself() {
+        let fault = |kind: &str, seal: SealKind, starts_fenced| {
             let request = StartDrillRequest {
                 id: "0".repeat(16),
-                kind: "leader".to_owned(),
+                kind: kind.to_owned(),
+                target: if kind == "leader" { "" } else { "n1" }.to_owned(),
                 delay_ms: 1_000,
                 lease_ms: 3_000,
                 ..Default::default()
             };
             let node = NodeStatus {
                 id: "n1".to_owned(),
+                zone: "n1".to_owned(),
+                region: "n1".to_owned(),
                 role: MemberRole::Voter.as_str().to_owned(),
                 seal: seal.as_str().to_owned(),
                 ..Default::default()
@@ -362,9 +367,14 @@ mod tests {
             let plan = DrillPlan::parse(request).unwrap();
             find_targets(&plan, &status, starts_fenced).unwrap().remove(0).fault
         };
-        assert_eq!(fault(SealKind::Pkcs11, false), "stop");
-        assert_eq!(fault(SealKind::Pkcs11, true), "isolate");
-        assert_eq!(fault(SealKind::Operator, false), "isolate");
+        for kind in ["leader", "node"] {
+            assert_eq!(fault(kind, SealKind::Pkcs11, false), "stop");
+            assert_eq!(fault(kind, SealKind::Pkcs11, true), "isolate");
+            assert_eq!(fault(kind, SealKind::Operator, false), "isolate");
+        }
+        for kind in ["zone", "region"] {
+            assert_eq!(fault(kind, SealKind::Pkcs11, false), "isolate");
+        }
     }
 
     #[test]

@@ -41,6 +41,11 @@ impl Scope {
         })
     }
 
+    /// Whether the scope is a zone or a region.
+    pub(super) fn is_place(&self) -> bool {
+        matches!(self, Self::Zone { .. } | Self::Region(_))
+    }
+
     /// The voters in the scope: at least one.
     pub(super) fn select<'a>(
         &self,

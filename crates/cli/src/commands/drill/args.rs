@@ -72,7 +72,7 @@ pub(crate) struct FailoverArgs {
     /// How long to measure before the fault and after the recovery, 1s to 60s.
     #[arg(long = "baseline", value_name = "DURATION", default_value = "3s", value_parser = parse_ms)]
     pub(super) baseline_ms: u64,
-    /// Cut off nodes with an HSM too, instead of stopping them.
+    /// Cut off a node with an HSM too, instead of stopping it. A zone or a region is always cut off.
     #[arg(long)]
     pub(super) isolate: bool,
     /// Send the canary through this load balancer for the API port, such as https://kms.example.com:7400.

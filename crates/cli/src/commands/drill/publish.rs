@@ -165,7 +165,14 @@ fn write_summary(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
     if !report.latency.is_empty() {
         writeln!(out, "\n{}\n", table(Report::LATENCY_COLUMNS, report.latency_rows()))?;
     }
-    write!(out, "{}", lines(report.facts()))
+    write!(out, "{}", lines(report.facts()))?;
+    if report.targets.iter().any(|target| target.fault == "stop") {
+        writeln!(
+            out,
+            "This is the RTO of a crash. A machine that falls silent takes longer; see --isolate."
+        )?;
+    }
+    Ok(())
 }
 
 fn not_done(outcome: &str, findings: &[String]) -> CliError {

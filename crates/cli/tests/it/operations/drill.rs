@@ -123,7 +123,7 @@ fn measure(cluster: &Cluster, kinds: &[&str], fault: &str) {
                 report(drill(cluster, &args).args(["--rto", &rto]).output().unwrap(), "succeeded");
             let faults: Vec<_> =
                 report["targets"].as_array().unwrap().iter().map(|it| &it["fault"]).collect();
-            assert_eq!(faults, vec![fault; targets]);
+            assert_eq!(faults, vec![if *kind == "zone" { "isolate" } else { fault }; targets]);
             assert_eq!(report["lost_writes"], 0);
             assert!(report["acknowledged_writes"].as_u64() > Some(0));
             assert_eq!(report["latency"].as_array().unwrap().len(), 3, "before, during and after");
@@ -159,7 +159,7 @@ fn nodes_with_hsms_are_stopped_under_load_and_lose_no_write() {
     }
     let _alone = Machine::reserve();
     let kinds = ["zone", "leader", "node"];
-    let count = if count_from("CONCLAVE_DRILLS", 1) == 1 { 1 } else { kinds.len() };
+    let count = if count_from("CONCLAVE_DRILLS", 1) == 1 { 2 } else { kinds.len() };
     measure(&start_zones("pkcs11"), &kinds[..count], "stop");
 }
 
