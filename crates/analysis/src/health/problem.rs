@@ -52,6 +52,11 @@ impl Problem {
         self.code == code.as_str()
     }
 
+    /// Whether new keys of clients are enough to cause the problem.
+    pub(crate) fn may_come_with_use(&self) -> bool {
+        self.is(Code::BackupLacksKey) || self.is(Code::QuotaNearlyUsed)
+    }
+
     /// Whether both values describe the same problem, possibly with other numbers.
     pub fn is_same(&self, other: &Self) -> bool {
         (&self.code, &self.subject) == (&other.code, &other.subject)

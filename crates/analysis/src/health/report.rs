@@ -34,9 +34,7 @@ impl Report {
         let solved = before.iter().filter(|old| !now.iter().any(|new| new.is_same(old)));
         self.changes.extend(solved.map(|old| format!("solved: {}", old.message)));
         for problem in self.checks.iter_mut().flat_map(|(_, problems)| problems) {
-            let is_expected = [Code::MixedVersions, Code::BackupLacksKey, Code::QuotaNearlyUsed]
-                .into_iter()
-                .any(|code| problem.is(code));
+            let is_expected = problem.is(Code::MixedVersions) || problem.may_come_with_use();
             if !is_expected && !before.iter().any(|old| old.is_same(problem)) {
                 problem.severity = Severity::Failure;
                 self.changes.push(format!("new: {}", problem.message));

@@ -6,12 +6,13 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use conclave_analysis::drill::{Check, Interruption, Observations, Target, judge};
+use conclave_analysis::drill::{Check, Interruption, Observations, Target, Verdict, judge};
 use conclave_client::Client;
 use conclave_proto::NodeState;
 use conclave_proto::v1::{AbortDrillRequest, StartDrillRequest, StatusRequest, StatusResponse};
 use futures::future::join_all;
 
+use super::aftermath::Health;
 use super::args::FailoverArgs;
 use super::canary::{Canary, check_balancer};
 use super::publish::{Publisher, new_report};
@@ -58,6 +59,7 @@ pub(super) async fn run(
         true => None,
         false => Some(Canary::prepare(app, &routes, args.balancer.as_ref()).await?),
     };
+    let health = app.wait("checking the cluster", Health::read(&any_node)).await?;
     // An interrupted drill still gets its report.
     let mut signals = StopSignals::install()?;
     let mut report = new_report(kind, rto_target_ms);
@@ -102,6 +104,17 @@ pub(super) async fn run(
     tokio::join!(canary.run(&drill.id, &targets), control);
     let seen = controller.seen.into_inner();
     judge(&mut report, &seen, &canary.log.take());
+    if seen.interruption.is_none() && seen.recovered.is_some() {
+        let compared = app.wait("checking the cluster", health.compare(&any_node, &mut report));
+        let is_interrupted = tokio::select! {
+            () = compared => false,
+            _ = signals.next() => true,
+        };
+        if is_interrupted {
+            let finding = "a signal ended the check of the cluster after the drill".to_owned();
+            report.add_finding(Verdict::Interrupted, finding);
+        }
+    }
     publisher.through(&any_node).publish(report).await
 }
 

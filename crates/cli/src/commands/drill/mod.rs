@@ -1,9 +1,10 @@
 //! `conclave drill`: rehearses the loss of nodes on the live cluster, or the restore of a backup.
 //!
 //! The command is the drill's *controller*. The nodes inject and heal a fault by themselves, so the
-//! controller only starts the drill, measures as a client (`canary`), judges (`failover`, `restore`),
-//! and publishes the report.
+//! controller only starts the drill, measures as a client (`canary`), judges (`failover`,
+//! `aftermath`, `restore`), and publishes the report.
 
+mod aftermath;
 mod args;
 mod canary;
 mod failover;

@@ -14,6 +14,7 @@ use tokio::runtime::Runtime;
 use crate::harness::machine::Machine;
 use crate::harness::steady::Load;
 use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, load, run, wait_for};
+use crate::links::{Domain, link};
 
 /// A fault that ends within half of its longest lease was ended early.
 const LONGEST: [&str; 2] = ["--duration", "60s"];
@@ -204,6 +205,24 @@ fn the_nodes_refuse_a_drill_that_is_unsafe_or_not_allowed() {
     assert!(cluster.log_of("n3").contains("is in drill.blocked_dates"));
     cluster.set_endpoints(&["n3"]);
     assert_eq!(blocked(&mut drill(&cluster, &["node", "n2"])).1, "date");
+}
+
+#[test]
+#[ignore = "long: waits"]
+fn a_drill_fails_if_it_leaves_a_link_broken() {
+    let _alone = Machine::reserve();
+    let (eu, us) = (Domain::start("eu", "frankfurt", 3), Domain::start("us", "virginia", 1));
+    link(&eu, &us);
+    back_up(&eu);
+    wait_until_ready(&eu);
+    let leader = eu.leader();
+    for id in eu.names().iter().filter(|id| **id != leader) {
+        std::fs::remove_dir_all(eu.link_dir(id, "us")).unwrap();
+    }
+    let report = report(drill(&eu, &["leader", "--rto", "20s"]).output().unwrap(), "failed");
+    let findings = report["findings"].as_array().unwrap();
+    let is_about_link = |it: &Value| it.as_str().unwrap().contains("link that carries no keys: us");
+    assert!(findings.len() == 1 && is_about_link(&findings[0]), "{findings:?}");
 }
 
 /// As outside a Kubernetes cluster, only the command's endpoints lead to the nodes.
