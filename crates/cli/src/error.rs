@@ -9,7 +9,7 @@ use std::{
 use conclave_agent::SetupError;
 use conclave_audit::Finding;
 use conclave_backup::BackupError;
-use conclave_client::{ClientError, EndpointError, ServiceError};
+use conclave_client::{ClientError, EndpointError};
 use conclave_envelope::EnvelopeError;
 #[cfg(target_os = "linux")]
 use conclave_history::PlanError;
@@ -234,7 +234,10 @@ impl CliError {
     /// The next step for the user, if the message names none.
     fn hint(&self) -> Option<String> {
         match self {
-            Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
+            Self::Client(ClientError::Refused(error)) => {
+                hint_for(error.cause(), Exception::parse(&error.name), &error.message)
+                    .map(str::to_owned)
+            }
             Self::Unfinished(_, next_step) | Self::Hinted(_, next_step) => {
                 Some((*next_step).to_owned())
             }
@@ -303,8 +306,12 @@ fn unreachable_hint() -> String {
 }
 
 /// The next step after an error from the service, whose AWS texts do not mention our commands.
-fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
-    Some(match (refusal.cause(), Exception::parse(&refusal.name)) {
+fn hint_for(
+    cause: Option<RefusalCause>,
+    exception: Option<Exception>,
+    message: &str,
+) -> Option<&'static str> {
+    Some(match (cause, exception) {
         (Some(RefusalCause::UnknownPrincipal), _) => "See `conclave principal list`.",
         (Some(RefusalCause::UnknownAlias), _) => "See `conclave alias list`.",
         (Some(RefusalCause::UnknownGrant), _) => "See `conclave grant list KEY`.",
@@ -322,12 +329,18 @@ fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
              `conclave key describe KEY` shows the primary, and what to do if it is lost."
         }
         // As in AWS KMS, these two refusals have no message.
-        (_, Some(Exception::UnsupportedOperation)) if refusal.message.is_empty() => {
+        (_, Some(Exception::UnsupportedOperation)) if message.is_empty() => {
             "Only symmetric encryption keys can be rotated. For a key pair or an HMAC key, create a \
              new key and move the alias to it."
         }
-        (_, Some(Exception::Validation)) if refusal.message.is_empty() => {
+        (_, Some(Exception::Validation)) if message.is_empty() => {
             "The peer's public key is malformed, or is not on the key's curve."
+        }
+        (_, Some(Exception::InvalidSignature)) => {
+            "The signature does not match this message, key and algorithm."
+        }
+        (_, Some(Exception::InvalidMac)) => {
+            "The MAC does not match this message, key and algorithm."
         }
         (_, Some(Exception::Disabled)) => "A key administrator can run `conclave key enable KEY`.",
         (_, Some(Exception::InvalidCiphertext)) => {
@@ -337,4 +350,34 @@ fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
         }
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    /// AWS KMS gives some refusals no message, and so neither do the nodes.
+    #[test]
+    fn every_refusal_without_a_message_has_a_hint() {
+        let known = BTreeMap::from([
+            ("InvalidCiphertext", Exception::InvalidCiphertext),
+            ("InvalidMac", Exception::InvalidMac),
+            ("InvalidSignature", Exception::InvalidSignature),
+            ("NotRotatable", Exception::UnsupportedOperation),
+            ("PublicKey", Exception::Validation),
+        ]);
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../kms/src/model/refusal");
+        let mut count = 0;
+        for file in std::fs::read_dir(folder).unwrap() {
+            let source = std::fs::read_to_string(file.unwrap().path()).unwrap();
+            for rest in source.split("#[error(\"\")]").skip(1) {
+                let variant = rest.trim_start().split([',', ' ', '(']).next().unwrap();
+                assert!(hint_for(None, known.get(variant).copied(), "").is_some(), "{variant}");
+                count += 1;
+            }
+        }
+        assert_eq!(count, known.len());
+    }
 }

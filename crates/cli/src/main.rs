@@ -106,6 +106,13 @@ fn main() -> ExitCode {
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
     // The command then removes its partial file.
     survive_file_size_limit();
+    match dispatch(app, command).await {
+        Ok(()) => Ok(()),
+        Err(error) => Err(commands::scope::limit_absence(app, error).await),
+    }
+}
+
+async fn dispatch(app: &App, command: Command) -> Result<(), CliError> {
     match command {
         #[cfg(target_os = "linux")]
         Command::Dev(_) | Command::Server(_) => {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use clap::{Args, Subcommand};
+use conclave_analysis::health::{PlacementJson, has_quorum};
 use conclave_client::Client;
 use conclave_pki::RegionName;
 use conclave_proto::v1::{NodeStatus, SetPlacementRequest, StatusRequest, StatusResponse};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::app::App;
 use crate::commands::operator::approvals::{self, ApprovalArgs};
-use crate::commands::placement::{goal_line, placement_json};
+use crate::commands::placement::current_goal_line;
 use crate::commands::status::EMPTY_NODE_ADVICE;
 use crate::error::CliError;
 use crate::output::{or_dash, printable, table, with_meta};
@@ -139,7 +140,7 @@ fn to_json(status: &StatusResponse) -> Value {
     json!({
         "domain": status.domain,
         "leader": Some(&status.leader).filter(|leader| !leader.is_empty()),
-        "placement": status.placement.as_ref().map(placement_json),
+        "placement": PlacementJson::of(status),
         "nodes": status.nodes.iter().map(node).collect::<Vec<_>>(),
     })
 }
@@ -168,7 +169,9 @@ fn print(out: &mut dyn io::Write, status: &StatusResponse) -> io::Result<()> {
     });
     writeln!(out, "{}", table(["REGION", "NODES", "ZONES", "ROUND TRIP", "LAG", ""], rows))?;
     match &status.placement {
-        Some(placement) => writeln!(out, "goal {}", goal_line(placement)),
+        Some(placement) => {
+            writeln!(out, "goal {}", current_goal_line(placement, has_quorum(status)))
+        }
         None => writeln!(
             out,
             "A node of any region may join. To limit the regions, run `conclave domain set --regions …`."

@@ -32,7 +32,7 @@ pub(crate) mod principal;
 pub(crate) mod recover;
 pub(crate) mod report;
 pub(crate) mod residency;
-mod scope;
+pub(crate) mod scope;
 pub(crate) mod service;
 pub(crate) mod standby;
 pub(crate) mod status;

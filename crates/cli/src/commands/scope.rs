@@ -3,10 +3,30 @@
 use std::io::{self, Write};
 
 use conclave_analysis::account::CallerAccount;
+use conclave_proto::RefusalCause;
 use serde_json::{Value, json};
 
 use super::status::caller_account;
 use crate::{app::App, error::CliError, output::printable};
+
+/// Adds to a "does not exist" that it holds only within the caller's account, if there are others.
+pub(crate) async fn limit_absence(app: &App, error: CliError) -> CliError {
+    let CliError::Client(refusal) = &error else { return error };
+    let hint = match refusal.cause() {
+        Some(RefusalCause::UnknownKey) => {
+            "This covers your account and the keys that are shared with it; see `conclave key list`. \
+             For the audit entries of another account's key, give its ARN."
+        }
+        Some(RefusalCause::UnknownPrincipal) => {
+            "This covers only your account; see `conclave principal list`."
+        }
+        _ => return error,
+    };
+    match caller_account(app).await {
+        Ok(CallerAccount::Only) | Err(_) => error,
+        Ok(_) => CliError::Hinted(Box::new(error), hint),
+    }
+}
 
 /// The account that an answer covers. An answer about the whole domain says nothing.
 pub(super) struct Scope(CallerAccount);

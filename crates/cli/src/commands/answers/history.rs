@@ -12,6 +12,7 @@ use serde_json::json;
 use super::print::CsvArg;
 use crate::{
     app::App,
+    commands::scope::Scope,
     error::CliError,
     key_arg::OptionalKeyArg,
     output::{indented, lines, or_dash},
@@ -55,7 +56,11 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
     notes.splice(..0, alias_note);
     notes.extend(source.note());
     if versions.is_empty() {
-        notes.push("The log shows no policy. Check the name, and that the key or the role existed at that time.".to_owned());
+        let log = match Scope::of_log(app).await?.is_account() {
+            true => "Your account's part of the log",
+            false => "The log",
+        };
+        notes.push(format!("{log} shows no policy. Check the name, and that the key or the role existed at that time."));
     }
     let table = PolicyVersion::to_table(&versions).with_notes(&notes);
     args.format.show_with_text(app, json, &table, || {

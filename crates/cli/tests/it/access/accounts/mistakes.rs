@@ -65,6 +65,10 @@ pub(super) fn check_hidden_parts(admin: &Person<'_>, owner: &Person<'_>, key: &s
     for command in ["list", "usage"] {
         assert!(read_text(admin, &format!("audit {command} {key}")).contains("Encrypt"));
     }
+    let describe = ["key", "describe", key];
+    let refused = admin.sign_in(admin.cluster.cli()).args(describe).output().unwrap();
+    let text = String::from_utf8(refused.stderr).unwrap();
+    assert!(text.contains("does not exist\nThis covers your account"), "{text}");
     assert!(read_text(admin, "audit status").contains("No shipping target"));
     assert!(read_text(owner, "audit status").contains("Only the first account"));
     assert_eq!(owner.succeed("audit status")["omits_targets"], true);
@@ -76,6 +80,12 @@ pub(super) fn check_refused_keys(owner: &Person<'_>) {
         owner.sign_in(owner.cluster.cli()).args(["key", "rotate", "mac"]).output().unwrap();
     let text = String::from_utf8(refused.stderr).unwrap();
     assert!(!refused.status.success() && text.contains("Only symmetric"), "{text}");
+
+    owner.save("wrong.mac", &"x".repeat(32));
+    let verify = "key verify-mac mac --algorithm HMAC_SHA_256 --in plain --signature wrong.mac";
+    let refused = owner.sign_in(owner.cluster.cli()).args(verify.split(' ')).output().unwrap();
+    let text = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success() && text.contains("does not match"), "{text}");
 
     let statement = json!({ "Effect": "Allow", "Principal": { "AWS": OWNER_ID }, "Action": "kms:PutKeyPolicy", "Resource": "*" });
     owner.save("blind.json", &policy(json!([statement])));

@@ -3,6 +3,7 @@
 
 mod daily_work;
 mod mistakes;
+mod readers;
 mod scopes;
 pub(crate) mod services;
 
