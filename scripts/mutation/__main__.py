@@ -4,6 +4,7 @@ import argparse
 import hashlib
 import json
 import os
+import re
 import sys
 import threading
 import time
@@ -75,7 +76,7 @@ class Shard:
                 test.measure(COPY)
                 measured.put(test.id, digest, seconds=test.seconds, functions=sorted(test.functions))
 
-        tests = [test for program in programs for test in list_tests(program)]
+        tests = [test for program in programs for test in list_tests(ROOT, program)]
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             list(pool.map(measure, tests))
         return tests
@@ -138,12 +139,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/mutation/run")
     parser.add_argument("--minutes", type=float, default=30, help="the length of the shard")
     parser.add_argument("--quick", action="store_true", help="leave out the slow tests")
-    parser.add_argument("--only", default="", metavar="TEXT", help="only the mutants with this text in their names")
+    parser.add_argument("--only", default="", metavar="PATTERN", help="only the mutants whose names match")
     arguments = parser.parse_args()
     FOLDER.mkdir(parents=True, exist_ok=True)
     mutants = list_mutants(ROOT)
     shard = Shard(mutants, arguments.minutes, arguments.quick)
-    chosen = [mutant for mutant in mutants if arguments.only in mutant.name]
+    chosen = [mutant for mutant in mutants if re.search(arguments.only, mutant.name)]
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         list(pool.map(shard.run, (mutant for mutant in chosen if mutant.function)))
     for mutant in chosen:
