@@ -35,6 +35,15 @@ unpack_packages() (
   for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$tools"; done
 )
 
+# Prints the directory with the LLVM tools that fit the Rust compiler.
+llvm_tools() {
+  local major
+  major="$(rustc -vV | grep -oP '^LLVM version: \K[0-9]+')"
+  [ -x "$tools/llvm-$major/bin/llvm-profdata" ] ||
+    micromamba create --quiet --yes --prefix "$tools/llvm-$major" --override-channels --channel conda-forge "llvm-tools=$major" >&2 || return
+  echo "$tools/llvm-$major/bin"
+}
+
 # python_venv GROUP: prints the path of a virtual environment with a group of scripts/pyproject.toml.
 python_venv() (
   venv="$tools/python/$1"

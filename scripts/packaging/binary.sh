@@ -48,15 +48,12 @@ build_for_arm64() (
 
 # record_profile FILE: counts the branches that the nodes take under scripts/packaging/training.
 record_profile() {
-  local counts="$build_folder/counts" major llvm
-  major="$(rustc -vV | grep -oP '^LLVM version: \K[0-9]+')"
-  llvm="$tools/llvm-$major"
-  [ -x "$llvm/bin/llvm-profdata" ] ||
-    micromamba create --quiet --yes --prefix "$llvm" --override-channels --channel conda-forge "llvm-tools=$major" >&2
+  local counts="$build_folder/counts" llvm
+  llvm="$(llvm_tools)"
   compile "generate=$counts"
   rm -rf "$counts"
   scripts/packaging/training "$build_folder/release/conclave" >&2
-  "$llvm/bin/llvm-profdata" merge --output "$1" "$counts"/*.profraw
+  "$llvm/llvm-profdata" merge --output "$1" "$counts"/*.profraw
 }
 
 # compile generate=FOLDER|use=PROFILE

@@ -100,6 +100,7 @@ STEPS = [
         "CONCLAVE_DUE_KEYS=20 run_tests long --filterset 'not test(/^neighbours::table::|small_disks_serve/)'",
         "the tests with the mark `long`",
     ),
+    Check("coverage", "scripts/coverage/run", "which lines the tests of both tiers run", uses_binary=False),
     Check(
         "models",
         "CONCLAVE_FULL_BOUNDS=1 test_threads=$(nproc) run_tests soak --success-output final"
