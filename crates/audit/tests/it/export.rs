@@ -290,6 +290,23 @@ fn expectations_are_roots_or_heads_at_any_size() {
 }
 
 #[test]
+fn a_met_expectation_hides_no_later_one() {
+    for size in [1, 3] {
+        let wrong = Expectation { size, hash: [0xff; 32] };
+        let found = verify(&lines(4).concat(), &[expect(1), wrong]);
+        assert_eq!(found, Err(Finding::Expected { expected: wrong, root: head(size).root() }));
+    }
+}
+
+#[test]
+fn a_malformed_entry_is_named_with_its_line() {
+    let mut damaged = lines(4);
+    damaged[3] = b"damaged\n".to_vec();
+    let found = finding(&damaged);
+    assert!(matches!(found, Finding::Line { line: 4, index: 2, .. }), "{found:?}");
+}
+
+#[test]
 fn a_key_must_be_given() {
     let mut verifier = Verifier::new(None, vec![]);
     let found = verifier.push(&lines(1).concat()).unwrap_err();
@@ -312,6 +329,13 @@ fn an_endless_line_is_refused_before_it_fills_memory() {
     let mut verifier = Verifier::new(Some(audit_key()), vec![]);
     let refused = (0..1000).find_map(|_| verifier.push(&[b'x'; 4096]).err());
     assert_eq!(refused, Some(Finding::Header { reason: LineError::TooLong }));
+}
+
+#[test]
+fn a_line_may_reach_the_limit_but_not_exceed_it() {
+    let mut verifier = Verifier::new(Some(audit_key()), vec![]);
+    assert_eq!(verifier.push(&vec![b'x'; MAX_LINE]), Ok(()));
+    assert_eq!(verifier.push(b"x"), Err(Finding::Header { reason: LineError::TooLong }));
 }
 
 /// The longest possible line is the largest entry with every byte escaped.

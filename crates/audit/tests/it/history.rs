@@ -1,7 +1,7 @@
 //! Exports that begin after entry 0, and series of exports.
 
 use crate::common::{audit_key, head, header, lines, origin};
-use conclave_audit::export::{Header, Line};
+use conclave_audit::export::{Header, Line, LineError, MAX_LINE};
 use conclave_audit::{Checkpoint, Expectation, Finding, Head, Report, Verifier, VerifierKey};
 use conclave_crypto::{Key, SigningKey};
 
@@ -119,4 +119,42 @@ fn a_replaced_key_counts_only_where_the_given_key_covers_its_entries() {
         let found = verify(verifier(&[]).with_gaps(), &exports);
         assert!(matches!(found, Err(Finding::OtherKey { .. })), "{found:?}");
     }
+}
+
+/// A replaced key has the name of the log. Only a history can have such a key.
+#[test]
+fn a_key_that_cannot_count_is_refused_at_the_header() {
+    let key = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
+    let single = || Verifier::new(Some(audit_key()), vec![]);
+    for (mut verifier, name) in
+        [(single(), origin().as_str()), (single().history(), "conclave/prod/other")]
+    {
+        let named = VerifierKey::new(name, key.verifying_key()).unwrap();
+        let found = verifier.push_header(&Header { audit_key: named.clone(), ..header() });
+        assert_eq!(found, Err(Finding::OtherKey { given: audit_key(), named }));
+    }
+}
+
+#[test]
+fn damage_after_a_checkpoint_is_a_bad_header_only_in_a_history() {
+    let exports = [export(0, 3), vec![b'x'; MAX_LINE + 1]];
+    let bad_header = Finding::Header { reason: LineError::TooLong };
+    assert_eq!(verify(verifier(&[]), &exports), Err(bad_header));
+    assert_eq!(verify(Verifier::new(Some(audit_key()), vec![]), &exports), Err(Finding::Trailing));
+}
+
+#[test]
+fn a_history_that_begins_again_reports_only_the_later_exports() {
+    let mut restarted = verifier(&[]).partial();
+    restarted.push(&export(0, 3)).unwrap();
+    restarted.begin_again();
+    assert_eq!(restarted.finish_with_any_key(), Err(Finding::NoHeader));
+    assert_eq!(verify(restarted, &[export(5, 9)]).unwrap().first, 5);
+}
+
+#[test]
+fn the_report_on_a_partial_history_claims_no_earlier_entry() {
+    let report = verify(verifier(&[]).partial(), &[export(3, 9)]).unwrap().to_string();
+    assert!(report.starts_with("conclave/prod/eu-1: 6 entries"), "{report}");
+    assert!(!report.contains("The first 9 entries are verified"), "{report}");
 }

@@ -12,7 +12,7 @@ fn allow_for(principal: &str) -> Value {
 }
 
 /// Whether an Allow with the condition allows, and whether a Deny with the condition denies.
-fn effects(condition: &Value, key: &str, values: &[&str]) -> (bool, bool) {
+pub(crate) fn effects(condition: &Value, key: &str, values: &[&str]) -> (bool, bool) {
     let is_allowed =
         |identity: &[Value]| Case::new(&[allow_for(ROOT)], identity).with(key, values).is_allowed();
     let elements = json!({"Condition": condition});

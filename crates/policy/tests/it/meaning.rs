@@ -3,7 +3,7 @@
 use conclave_policy::{DenyMeaning, PolicyKind};
 use serde_json::{Value, json};
 
-use crate::case::{ADA, Case, ROOT, UMA, allow, deny, parse};
+use crate::case::{ADA, Case, KEY, ROOT, UMA, allow, deny, parse};
 
 const ARN: &str = "aws:PrincipalArn";
 const TYPE: &str = "aws:PrincipalType";
@@ -89,4 +89,30 @@ fn a_deny_for_roles_spares_other_roles_and_named_exceptions() {
     }
     let statements = [allow(json!({"Principal": "*"})), deny(when(json!({"Null": {MFA: true}})))];
     assert!(case(DenyMeaning::WithAws, &statements).with(MFA, &["true"]).is_allowed());
+}
+
+#[test]
+fn only_a_not_resource_that_matches_the_users_arn_exempts_the_users_roles() {
+    const OF_USER: &str = "arn:aws:kms:::alias/arn:aws:iam::111111111111:user/uma";
+    const OF_ROLE: &str = "arn:aws:kms:::alias/arn:aws:iam::111111111111:role/app";
+    for (element, resource, denies) in
+        [("NotResource", OF_USER, false), ("NotResource", KEY, true), ("Resource", OF_ROLE, true)]
+    {
+        let mut elements = when(json!({"ArnEquals": {ARN: role("app")}}));
+        elements[element] = json!("arn:aws:kms:::alias/${aws:PrincipalArn}");
+        let statements = [allow(json!({"Principal": "*"})), deny(elements)];
+        let case = Case { resource, ..case(DenyMeaning::WithAws, &statements) };
+        assert_eq!(!case.is_allowed(), denies, "{element} {resource}");
+    }
+}
+
+#[test]
+fn a_deny_that_reads_the_same_in_aws_does_not_depend_on_the_meaning() {
+    for condition in [
+        json!({"StringEquals": {"aws:username": "uma"}}),
+        json!({"Null": {"aws:ResourceTag/owner": true}}),
+    ] {
+        let policy = parse(&[deny(when(condition.clone()))], PolicyKind::Key);
+        assert!(!policy.depends_on_meaning(), "{condition}");
+    }
 }

@@ -12,13 +12,14 @@ use conclave_seal::keyring::{
     EntryError, IDEMPOTENCY_RECORD_LEN_MAX, IdempotencyRecordError, KeyringError, RecordError,
 };
 use conclave_seal::{Keyring, init_domain};
+use conclave_store::limits::MAX_RESPONSE_BYTES;
 use conclave_store::{
     BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, MemoryStore, ReadError, RecordId,
     View, Write,
 };
 use prost::Message;
 
-use crate::fixture::{ACCOUNT, TestDomain, entropy, input};
+use crate::fixture::{ACCOUNT, DOMAIN, TestDomain, entropy, input};
 
 fn entry() -> Entry {
     Entry {
@@ -91,6 +92,15 @@ fn a_cached_name_id_is_the_derived_id_and_only_names_in_use_are_kept() {
 }
 
 #[test]
+fn a_new_name_does_not_displace_a_cached_one() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    let alice = keyring.cached_name_id(Kind::Principal, ACCOUNT, "alice", |_| true);
+    keyring.cached_name_id(Kind::Principal, ACCOUNT, "bob", |_| true);
+    let again = keyring.cached_name_id(Kind::Principal, ACCOUNT, "alice", |_| panic!("a miss"));
+    assert_eq!(again, alice);
+}
+
+#[test]
 fn name_ids_and_idempotency_keys_are_unambiguous() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = |kind, account, name| keyring.name_id(kind, account, name);
@@ -121,6 +131,34 @@ fn name_ids_and_idempotency_keys_are_unambiguous() {
             )
             .is_err()
     );
+}
+
+#[test]
+fn the_longest_idempotency_record_fills_the_stores_limit_exactly() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    let encrypt = |len| keyring.encrypt_idempotency_record(&[1; 32], &vec![7; len], &mut entropy());
+    assert_eq!((IDEMPOTENCY_RECORD_LEN_MAX, MAX_RESPONSE_BYTES), (212, 256));
+    assert_eq!(encrypt(212).unwrap().len(), 256);
+    assert_eq!(encrypt(213), Err(IdempotencyRecordError::TooLong { found: 213 }));
+}
+
+#[test]
+fn a_part_of_the_audit_index_opens_only_unaltered_and_in_its_own_context() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    // The keyring has no entry key 9, which must not stop the index.
+    for number in [1, 9] {
+        let mut part = keyring.encrypt_index_part(number, b"run 1", b"terms", &mut entropy());
+        assert!(keyring.decrypt_index_part(number, b"run 1", &part).unwrap().ct_eq(b"terms"));
+        assert!(keyring.decrypt_index_part(number, b"run 2", &part).is_none());
+        part[30] ^= 1;
+        assert!(keyring.decrypt_index_part(number, b"run 1", &part).is_none());
+    }
+}
+
+#[test]
+fn the_debug_output_of_a_keyring_names_the_domain_and_no_key() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    assert_eq!(format!("{keyring:?}"), format!("Keyring {{ domain: {DOMAIN:?}, .. }}"));
 }
 
 #[test]

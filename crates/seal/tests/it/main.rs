@@ -15,6 +15,7 @@ mod operators;
 mod pending;
 mod placement;
 mod recovery;
+mod reencryption;
 mod restart_readiness;
 mod rotation;
 mod theft;

@@ -20,7 +20,7 @@ use prost::Message;
 
 use crate::fixture::{TestDomain, dealing_inputs, recipients};
 
-const NOW_MS: u64 = 1_000_000;
+pub(crate) const NOW_MS: u64 = 1_000_000;
 const SEEDS: u64 = 30;
 /// The steps per simulation. Enough for several scans, at a step per record kind.
 const STEPS: u64 = 600;
@@ -32,12 +32,12 @@ fn txn(guards: Guards, writes: Vec<Write>, now_ms: u64) -> TxnBody {
     TxnBody { guards, writes, ..TxnBody::new(now_ms, audit) }
 }
 
-fn commit(store: &mut MemoryStore, change: DomainKeyChange, now_ms: u64) -> bool {
+pub(crate) fn commit(store: &mut MemoryStore, change: DomainKeyChange, now_ms: u64) -> bool {
     let body = txn(change.guards, change.writes, now_ms);
     matches!(store.commit(body, now_ms), Outcome::Committed(_))
 }
 
-fn encrypted_records(store: &MemoryStore) -> Vec<RecordId> {
+pub(crate) fn encrypted_records(store: &MemoryStore) -> Vec<RecordId> {
     let kinds = Kind::ALL.into_iter().filter(|kind| !kind.is_public());
     kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect()
 }
@@ -47,7 +47,7 @@ fn epoch_of(store: &MemoryStore, id: &RecordId) -> u32 {
 }
 
 /// A new domain with `count` key records, and the keyring.
-fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
+pub(crate) fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
     let TestDomain { init, mut store } = TestDomain::new(1, 1, 1);
     let keyring = Keyring::open(init.keyring.root(), &store).unwrap();
     let mut entropy = SeededEntropy::from_number(7);
@@ -60,7 +60,11 @@ fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
 }
 
 /// Runs a full scan, and returns the number of re-encrypted records.
-fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
+pub(crate) fn reencrypt_all(
+    store: &mut MemoryStore,
+    keyring: &Keyring,
+    entropy: &mut SeededEntropy,
+) -> u64 {
     let mut scan = RecordScan::new(store).unwrap().unwrap();
     while !scan.is_finished() {
         let page = scan.read_page(store).unwrap();
@@ -77,7 +81,7 @@ fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut Seede
     scan.stale()
 }
 
-fn proof(store: &MemoryStore) -> Option<NoStaleRecords> {
+pub(crate) fn proof(store: &MemoryStore) -> Option<NoStaleRecords> {
     let mut scan = RecordScan::new(store).unwrap().unwrap();
     while !scan.is_finished() {
         scan.advance(&scan.read_page(store).unwrap());
