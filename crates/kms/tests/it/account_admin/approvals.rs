@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use super::*;
-use crate::certificates::token_request;
+use crate::certificates::{set_roles, token_request};
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::certificates::client;
-use crate::common::created;
+use crate::common::{ACCOUNT, created};
 
 fn with_two_person_ca() -> Service {
     let mut service = with_teams();
@@ -122,4 +122,54 @@ fn the_second_person_sees_the_uses_of_a_name_only_on_the_accounts_own_keys() {
     assert_eq!(keys, [own_key.as_str(); 2]);
     let page: v1::ListApprovalsResponse = service.call("aud", request).response();
     assert_eq!((page.requests.len(), page.name_uses), (1, None));
+}
+
+#[test]
+fn a_denial_says_who_can_be_the_second_person() {
+    let mut service = with_two_person_ca();
+    let assert_names = |service: &mut Service, prefix: &str, who: &str| {
+        let creator = client(&format!("{prefix}olga"));
+        let denial = service.call_with(&creator, token_request(&format!("{prefix}app")));
+        let message = denial.reply.unwrap_err().message();
+        assert!(message.contains(&format!(". Another {who} can run")), "{message}");
+    };
+    assert_names(&mut service, "", "operator or key administrator");
+    assert_names(&mut service, "team.", "operator or key administrator of your account");
+    let terms = service.terms_with_people(&["aud", "olga"]);
+    service.must("olga", terms);
+    assert_names(&mut service, "", "marked person");
+}
+
+/// The use is a later request of somebody else, from another account and another address.
+#[test]
+fn a_new_deny_for_the_approver_sees_the_facts_of_the_approval() {
+    let mut service = with_teams();
+    service.must("olga", set_approvers(&["ada"]));
+    let id = approval_id(service.call("team.uma", role_request("why")));
+    service.sign_approval(&Signer::new("ada"), &id);
+    let approved_seconds = (service.now_ms / 1000).to_string();
+    service.now_ms += 3_600_000;
+    let approved = service.store.clone();
+    let strings = ["StringEquals", "StringNotEquals"];
+    for (key, value, operators) in [
+        ("aws:username", "ada", strings),
+        ("aws:PrincipalAccount", ACCOUNT, strings),
+        ("conclave:NodeRegion", "eu-west", strings),
+        ("aws:EpochTime", approved_seconds.as_str(), ["DateEquals", "DateNotEquals"]),
+        ("aws:SourceIp", "192.0.2.1", ["IpAddress", "NotIpAddress"]),
+    ] {
+        for (operator, expected) in operators.into_iter().zip([DENIED, "ok"]) {
+            service.store = approved.clone();
+            let statement = json!({ "Effect": "Deny", "Action": "conclave:Approve", "Resource": "*", "Condition": { operator: { key: value } } });
+            let policies = [("p".to_owned(), json!({ "Statement": statement }).to_string())].into();
+            let role =
+                v1::CreateRoleRequest { name: "limit".into(), policies, ..Default::default() };
+            service.must("olga", role);
+            service.must("olga", set_roles("ada", &["limit"]));
+            let mut caller = service.caller("team.uma");
+            caller.source_address = "198.51.100.7:1".to_owned();
+            let used = service.call_as(&caller, &role_request("why").try_into().unwrap());
+            assert_eq!(outcome(used), expected, "{operator} {key}");
+        }
+    }
 }

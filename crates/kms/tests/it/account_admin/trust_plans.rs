@@ -1,6 +1,7 @@
 //! One approval covers the steps of a plan, each once, and only in the planned state.
 
 use conclave_store::Kind;
+use serde_json::json;
 
 use super::trust_terms::{add, approve, assert_needs, policy, widen, with_people};
 use super::*;
@@ -193,4 +194,71 @@ fn the_largest_plan_fits_into_an_approval_and_an_audit_entry() {
     assert_eq!(outcome(service.call("team.uma", request.clone())), DENIED);
     approve(&mut service, "team.ben", request.clone());
     service.must("team.olga", request);
+}
+
+/// One person may add trusts, but the approver aud must agree, and has agreed to the plan.
+fn begun_with_approver() -> Service {
+    let mut service = with_people();
+    service.must("olga", set_approvers(&["aud"]));
+    service.set_trust_terms("one-person", &[], "pod:").reply.unwrap();
+    approve(&mut service, "aud", plan());
+    service.must("team.olga", plan());
+    service
+}
+
+#[test]
+fn a_plan_without_a_second_person_works_until_the_terms_demand_one() {
+    let mut service = begun_with_approver();
+    service.must("team.olga", add("pod:a"));
+    service.set_trust_terms("two-person", &[], "pod:").reply.unwrap();
+    assert_needs(
+        service.call("team.olga", widen("kms:Decrypt")),
+        "has 0 of 1 approvals, and needs a second person",
+    );
+}
+
+#[test]
+fn the_approvals_of_a_plan_count_for_no_other_kind_of_request() {
+    let mut service = begun_with_approver();
+    let request = v1::RequestRoleRequest {
+        role: "key-user".into(),
+        duration_seconds: 60,
+        reason: "why".into(),
+    };
+    assert_needs(service.call("team.olga", request), "has 0 of 1 approvals");
+}
+
+#[test]
+fn a_single_approved_trust_begins_no_plan() {
+    let mut service = with_terms();
+    approve(&mut service, "team.ben", add("pod:a"));
+    let added = service.call("team.olga", add("pod:a"));
+    assert!(added.reply.is_ok() && added.entry.approval.is_some());
+    assert_eq!(parameter(&added.entry, "Plan"), None);
+    let open: v1::ListApprovalsResponse =
+        service.call("team.olga", v1::ListApprovalsRequest::default()).response();
+    assert_eq!(open.requests, []);
+}
+
+#[test]
+fn the_documents_of_a_plan_have_at_most_36_kib() {
+    let mut service = with_terms();
+    // The policies of one role cannot reach the limit.
+    let padded = |bytes: usize| {
+        let steps = [("one", 18_000), ("two", bytes)].map(|(role, bytes)| {
+            let statement = json!({ "Sid": "a".repeat(bytes), "Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*" });
+            let policies = pairs(&[("p", &json!({ "Statement": statement }).to_string())]);
+            v1::PlannedStep { policies, ..plan_of(role, "pod:a").steps.remove(0) }
+        });
+        v1::RequestTrustPlanRequest { steps: steps.into() }
+    };
+    let shown_bytes = |service: &mut Service, request: v1::RequestTrustPlanRequest| {
+        let id = approval_id(service.call("team.olga", request));
+        service.show_approval("team.ben", &id).unwrap().documents.concat().len()
+    };
+    let room = 36_864 - (shown_bytes(&mut service, padded(1)) - 1);
+    assert_eq!(shown_bytes(&mut service, padded(room)), 36_864);
+    let refusal = service.call("team.olga", padded(room + 1)).reply.unwrap_err();
+    assert!(refusal.message().contains("too long for one approval"), "{refusal}");
+    assert_eq!(refusal.approval_id(), None);
 }

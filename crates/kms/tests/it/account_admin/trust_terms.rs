@@ -218,3 +218,12 @@ fn golden_trust_terms_and_prefixes_that_cannot_mean_what_they_say() {
     let expected = r#"{"with_trust_terms":{"trust_terms":{"rule":"two-person","accounts":["222222222222","333333333333"],"subject_prefix":"ns:"},"change":{"put_issuer":"#;
     assert!(signed.starts_with(expected), "{signed}");
 }
+
+#[test]
+fn the_only_approver_learns_that_a_trust_needs_another() {
+    let mut service = with_people();
+    service.set_trust_terms("one-person", &[], "").reply.unwrap();
+    service.add_principal("otto", &["operator"]);
+    service.must("otto", set_approvers(&["olga"]));
+    assert_needs(service.call("olga", add("pod:a")), "needs 1 approvers besides the caller");
+}

@@ -75,3 +75,17 @@ fn a_due_destruction_waits_for_the_end_of_the_hold() {
     let done = service.run_due_actions(NOW_MS + 30 * DAY_MS);
     assert_eq!(done[0].entry.action, "DestroyKey");
 }
+
+#[test]
+fn the_health_check_of_an_external_key_store_needs_a_principal_that_is_not_held() {
+    let mut service = Service::new();
+    let request = Request::xks_health(conclave_kms::xks::XksCaller::default()).unwrap();
+    let check = |service: &mut Service, principal| {
+        let caller = service.caller(principal);
+        service.call_as(&caller, &request).reply.map(drop)
+    };
+    assert_eq!(check(&mut service, "uma"), Ok(()));
+    assert_eq!(check(&mut service, "nobody").unwrap_err().name(), "AccessDeniedException");
+    hold(&mut service);
+    assert_eq!(check(&mut service, "uma"), Err(Refusal::ClientsHeld));
+}

@@ -1,10 +1,12 @@
 //! ListKeys with details: a page has exactly what the single operations would return.
 
 use conclave_audit::parameters::parameter;
+use conclave_kms::access::default_key_policy;
 use conclave_kms::{Decision, Response, decide};
 use prost::Message;
 
 use super::*;
+use crate::common::created;
 
 const OPERATIONS: [&str; 6] = [
     "DescribeKey",
@@ -151,4 +153,64 @@ fn a_page_under_way_does_not_outlive_a_right() {
     let page: v1::ListKeysResponse = service.call_as(&caller, &request).response();
     assert_eq!(page.details, vec![v1::KeyDetails::default(); 120]);
     assert!(page.policies.is_empty());
+}
+
+#[test]
+fn a_role_from_operators_shows_only_the_policy_of_a_locked_key() {
+    let mut service = Service::new();
+    let key = service.key("");
+    let lock = key_policy(&key, "Deny", "*", json!({ "Null": { "aws:username": false } }));
+    service
+        .must("ada", v1::PutKeyPolicyRequest { bypass_policy_lockout_safety_check: true, ..lock });
+    let (role, until_ms) = ("key-administrator".to_owned(), service.now_ms + 60_000);
+    let lent = Request::role_from_operators(role, "repair".into(), until_ms, "1".into()).unwrap();
+    let caller = service.caller("olga");
+    service.call_as(&caller, &lent).reply.unwrap();
+
+    let page: v1::ListKeysResponse = service.call("olga", with_details()).response();
+    assert_eq!(page.details, [v1::KeyDetails { policy_index: Some(0), ..Default::default() }]);
+    service.compare_page_with_single_calls("olga");
+}
+
+/// Whether a page needs several turns for keys that only grants let a caller with many roles describe.
+fn takes_several_turns(keys: usize, grants_per_key: usize, policy_padding: usize) -> bool {
+    let mut service = Service::new();
+    let list = json!({ "Effect": "Allow", "Action": "kms:ListKeys", "Resource": "*" });
+    let roles = ["a", "b", "c", "d", "e", "f"];
+    for role in roles {
+        service.add_holder(role, json!([list]));
+    }
+    service.add_principal("viewer", &roles);
+    let policy = default_key_policy(&service.domain) + &" ".repeat(policy_padding);
+    for _ in 0..keys {
+        let request = v1::CreateKeyRequest { policy: policy.clone(), ..Default::default() };
+        let key = created(service.call("ada", request)).key_id;
+        for _ in 0..grants_per_key {
+            service.must("ada", grant_to_describe(&key, "viewer"));
+        }
+    }
+    let request = v1::ListKeysRequest { details: strings(&["DescribeKey"]), ..with_details() };
+    // This call also fills the catalog, which takes turns of its own.
+    let page: v1::ListKeysResponse = service.call("viewer", request.clone()).response();
+    assert_eq!(page.details.iter().filter(|it| it.key_metadata.is_some()).count(), keys);
+
+    let (store, caller) = (service.store.clone(), service.caller("viewer"));
+    let turn = decide(&mut service.ctx(&store, &caller), &request.try_into().unwrap()).unwrap();
+    matches!(turn, Decision::Continue)
+}
+
+#[test]
+fn a_small_page_takes_one_turn() {
+    assert!(!takes_several_turns(7, 1, 0));
+}
+
+/// A turn holds a serving thread.
+#[test]
+fn the_search_for_grants_counts_towards_the_end_of_a_turn() {
+    assert!(takes_several_turns(50, 2, 0));
+}
+
+#[test]
+fn large_policies_of_keys_with_grants_count_towards_the_end_of_a_turn() {
+    assert!(takes_several_turns(7, 1, 20_000));
 }

@@ -82,3 +82,18 @@ fn wrong_codes_lock_the_second_factor_for_doubling_times() {
     }
     assert_eq!(service.outcome_with(&LAPTOP, service.code(&secret)), "ok");
 }
+
+#[test]
+fn the_age_of_a_code_counts_whole_seconds_and_the_second_factor_ends_after_an_hour() {
+    let too_old = json!({ "NumericGreaterThan": { "conclave:MfaAge": 300 } });
+    let absent = json!({ "Bool": { "aws:MultiFactorAuthPresent": false } });
+    for (condition, last_ms) in [(too_old, 300_999), (absent, 3_599_999)] {
+        let (mut service, key, secret) = enrolled();
+        service.must("ada", key_policy(&key, "Deny", "kms:Encrypt", condition));
+        assert_eq!(service.outcome_with(&LAPTOP, service.code(&secret)), "ok");
+        service.now_ms += last_ms;
+        assert_eq!(service.outcome_with(&LAPTOP, encrypt(&key, b"x")), "ok");
+        service.now_ms += 1;
+        assert!(service.outcome_with(&LAPTOP, encrypt(&key, b"x")).contains("explicit deny"));
+    }
+}

@@ -4,6 +4,7 @@
 mod access_keys;
 mod approvals;
 mod client_hold;
+mod denials;
 mod feature_level;
 mod grants;
 mod guards;
@@ -15,6 +16,7 @@ mod recipes;
 mod roles;
 mod roles_page;
 mod search;
+mod statements;
 mod unknown_names;
 
 use conclave_input::time::DAY_MS;

@@ -356,3 +356,31 @@ fn nobody_extends_their_own_rights_and_deleted_names_stay_taken() {
         taken
     );
 }
+
+#[test]
+fn a_key_that_was_never_used_counts_its_days_without_usage_from_its_creation() {
+    let mut service = Service::new();
+    let key_id = service.key("");
+    let recent = json!({ "NumericLessThan": { "kms:TrailingDaysWithoutKeyUsage": 10 } });
+    service.must("ada", key_policy(&key_id, "Deny", "kms:DisableKey", recent));
+    let request = v1::DisableKeyRequest { key_id };
+    service.now_ms += 10 * DAY_MS - 1;
+    assert_eq!(service.outcome("ada", request.clone()), DENIED);
+    service.now_ms += 1;
+    assert_eq!(service.outcome("ada", request), "ok");
+}
+
+#[test]
+fn the_lockout_check_sees_the_tags_of_the_key() {
+    let mut service = Service::new();
+    let key = service.key("");
+    let tags = crate::common::tags(&[("team", "pay")]);
+    service.must("ada", v1::TagResourceRequest { key_id: key.clone(), tags });
+    for (operator, expected) in
+        [("StringEquals", "MalformedPolicyDocumentException"), ("StringNotEquals", "ok")]
+    {
+        let condition = json!({ operator: { "aws:ResourceTag/team": "pay" } });
+        let request = key_policy(&key, "Deny", "kms:PutKeyPolicy", condition);
+        assert_eq!(service.outcome("ada", request), expected, "{operator}");
+    }
+}

@@ -131,3 +131,16 @@ fn pruning_keeps_every_revocation_that_still_matters() {
         assert!(!service.works(&unseen) && (days > 365 || !service.works(&leaked)));
     }
 }
+
+#[test]
+fn a_further_account_also_writes_a_use_only_once_in_ten_minutes() {
+    let mut service = Service::new();
+    service.must("olga", crate::account_admin::new_account("team", crate::account_admin::TEAM));
+    let certificate = service.seen("team.olga");
+    let caller = service.holder(&certificate);
+    let request = v1::GetCallerIdentityRequest {}.try_into().unwrap();
+    service.now_ms += 599_999;
+    assert!(service.decide(&caller, &request).body.writes.is_empty());
+    service.now_ms += 1;
+    assert!(!service.decide(&caller, &request).body.writes.is_empty());
+}

@@ -70,3 +70,22 @@ fn no_certificate_outlives_the_ca() {
     service.now_ms += 61_000;
     assert_refused(service.call_with(&first, renewal()), "outside its period");
 }
+
+/// An operator's clock may lead by 15 minutes. A worse clock must not block the next change for longer.
+#[test]
+fn approvals_from_a_fast_clock_outdate_others_for_at_most_15_minutes() {
+    const LEAD_MS_MAX: u64 = 900_000;
+    for lead_ms in [LEAD_MS_MAX, HOUR_MS] {
+        let mut service = Service::new();
+        let chain = service.new_ca_certificate(true);
+        let enable = |service: &mut Service, lead_ms: u64| {
+            service.now_ms += lead_ms;
+            let request = service.enabling(&chain, 3_600);
+            service.now_ms -= lead_ms;
+            service.call("olga", request)
+        };
+        enable(&mut service, lead_ms).reply.unwrap();
+        assert_denied(enable(&mut service, LEAD_MS_MAX), "approve again");
+        enable(&mut service, LEAD_MS_MAX + 1).reply.unwrap();
+    }
+}

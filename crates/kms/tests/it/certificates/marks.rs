@@ -242,3 +242,32 @@ fn golden_marks() {
         ["a208032a0161", "aa08030a0161", "5a02180170017802", "520103", "4804"]
     );
 }
+
+#[test]
+fn nobody_is_asked_if_a_requester_without_a_mark_cannot_get_two_approvers() {
+    let request = v1::RequestRoleRequest {
+        role: "auditor".into(),
+        duration_seconds: 60,
+        reason: "why".into(),
+    };
+    for (approvers, advice) in
+        [(&["aud"][..], "counts as the first"), (&["aud", "olga", "uma"], "has 0 of 2 approvals")]
+    {
+        let mut service = with_ca();
+        service.must("olga", set_approvers(approvers, 1));
+        let terms = service.terms_with_people(&["aud", "olga", "uma"]);
+        service.must("olga", terms);
+        assert_denied(ask(&mut service, "ada", request.clone()), advice);
+    }
+}
+
+#[test]
+fn giving_a_mark_does_not_end_another_approval_to_give_it() {
+    let mut service = with_people();
+    service.must("olga", set_roles("uma", &["operator"]));
+    service.add_principal("cy", &[]);
+    let id = approval_id(ask(&mut service, "uma", set_mark("cy", true)));
+    service.sign_approval(&Signer::new("aud"), &id);
+    send_together(&mut service, set_mark("cy", true)).reply.unwrap();
+    ask(&mut service, "uma", set_mark("cy", true)).reply.unwrap();
+}

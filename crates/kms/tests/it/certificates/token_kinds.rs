@@ -358,3 +358,23 @@ fn nobody_outside_a_team_asks_for_its_successor_or_approves_its_other_tokens() {
     assert!(service.show_approval("olga", &id).is_none());
     assert!(confirm(&mut service, ["team.olga", "olga"], &id, &[1; 32]).reply.is_err());
 }
+
+#[test]
+fn an_approver_who_is_no_operator_is_not_the_second_person_of_a_successor() {
+    let mut service = with_kinds();
+    let read: v1::GetAccessSettingsResponse =
+        service.call("aud", v1::GetAccessSettingsRequest {}).response();
+    let mut settings = read.settings.unwrap();
+    (settings.approvers, settings.approval_threshold) = (vec!["aud".into()], 1);
+    service.must("olga", v1::PutAccessSettingsRequest { settings: Some(settings) });
+    service.must("team.olga", delete_principal("team.ben"));
+    let (creator, request) = (client("team.olga"), person("team.cy", &[1; 32], true));
+    let id = approval_id(service.call_with(&creator, request.clone()));
+    confirm(&mut service, ["team.olga", "aud"], &id, &[1; 32]).reply.unwrap();
+    assert_denied(
+        service.call_with(&creator, request.clone()),
+        "needs a second person. A marked operator of the first account can run",
+    );
+    confirm(&mut service, ["team.olga", "olga"], &id, &[1; 32]).reply.unwrap();
+    service.call_with(&creator, request).reply.unwrap();
+}

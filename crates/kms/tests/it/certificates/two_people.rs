@@ -254,3 +254,19 @@ fn the_approver_sees_every_grant_and_key_policy_that_has_the_name() {
     expected.sort();
     assert_eq!(found, expected);
 }
+
+#[test]
+fn an_operator_whom_the_share_holders_have_appointed_changes_the_mode_alone_but_enrols_nobody() {
+    let mut service = with_rule();
+    let aws_mode = change_settings(&mut service, |it| it.mode = "aws".to_owned());
+    assert_denied(service.call("olga", aws_mode.clone()), "needs a second person");
+    let (role, until_ms) = ("operator".to_owned(), service.now_ms + 60_000);
+    let lent = Request::role_from_operators(role, "repair".into(), until_ms, "1".into()).unwrap();
+    let caller = service.caller("olga");
+    service.call_as(&caller, &lent).reply.unwrap();
+    assert_denied(
+        service.call_with(&client("olga"), token_request("shop")),
+        "needs a second person",
+    );
+    service.must("olga", aws_mode);
+}

@@ -3,6 +3,7 @@
 use conclave_kms::{Request, Response};
 use conclave_proto::{Feature, v1};
 use conclave_store::{Kind, Outcome, View};
+use serde_json::json;
 
 use super::assert_refused;
 use crate::common::{Service, create_alias, decrypt, encrypt};
@@ -175,4 +176,20 @@ fn below_the_level_no_txn_names_the_new_record() {
     let caller = service.caller("uma");
     let plan = service.decide(&caller, &encrypt(ALIAS, b"x").try_into().unwrap());
     assert!(plan.body.guards.keys().all(|record| record.kind() != Kind::Services));
+}
+
+#[test]
+fn the_role_of_a_service_can_name_the_alias_of_a_key_that_does_not_exist_yet() {
+    for (alias, count) in [(ALIAS, 1), ("alias/aws/ebs", 0)] {
+        let mut service = Service::new();
+        let condition = json!({ "ForAnyValue:StringEquals": { "kms:ResourceAliases": alias } });
+        let statement = json!({ "Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*", "Condition": condition });
+        let policies = [("p".to_owned(), json!({ "Statement": statement }).to_string())].into();
+        let role = v1::CreateRoleRequest { name: "store".into(), policies, ..Default::default() };
+        service.must("olga", role);
+        service.add_principal("store", &["store"]);
+        service.must("olga", register("store"));
+        assert_eq!(service.call("store", encrypt(ALIAS, b"x")).reply.is_ok(), count == 1);
+        assert_eq!(service.store.list(Kind::Key, None, 9).len(), count);
+    }
 }

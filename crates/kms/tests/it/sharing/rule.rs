@@ -252,3 +252,34 @@ fn the_policies_in_the_guide_share_only_encryption() {
     assert_eq!(outcome(service.call("shop.app", decrypt(&ciphertext))), DENIED);
     assert_eq!(outcome(service.call("pay.uma", decrypt(&ciphertext))), "ok");
 }
+
+#[test]
+fn the_denial_of_a_shared_key_names_the_side_that_refuses() {
+    let mut service = teams();
+    let key = TeamKey::create(&mut service, "pay.ada");
+    let unmet = json!({ "StringEquals": { "aws:username": "shop.other" } });
+    let role = json!({ "Effect": "Allow", "Action": "kms:*", "Resource": key.arn });
+    for (side, advice, beginning) in [
+        (PAY, "because the key policy does not allow", "The key policy does not allow"),
+        (
+            SHOP,
+            "no identity policy allows the action in the key's account",
+            "No identity policy allows",
+        ),
+    ] {
+        let (mut of_key, mut of_role) = (allow(SHOP), role.clone());
+        let refusing = if side == PAY { &mut of_key } else { &mut of_role };
+        refusing["Condition"] = unmet.clone();
+        key.put_policy(&mut service, &[of_key]);
+        let attach = [("p".to_owned(), document(vec![of_role]))].into();
+        let update = v1::UpdateRoleRequest { name: "app".into(), attach, ..Default::default() };
+        service.must("shop.olga", update);
+
+        let CallResult { reply, entry } = service.call("shop.app", encrypt(&key.arn, b"x"));
+        let message = reply.unwrap_err().message();
+        assert!(message.contains(advice), "{message}");
+        let text = &entry.checks[0].explanation;
+        assert!(text.starts_with(&format!("Account {side}:\n{beginning}")), "{text}");
+        assert!(!text.contains("\nAccount "), "{text}");
+    }
+}
