@@ -17,12 +17,12 @@ pub(crate) fn use_operator_approvals(
     txn: &mut TxnBuilder<'_>,
     changed_ms: &mut u64,
     (action, approvals): (&approval::Action, &[SignedApproval]),
-    refuse: impl FnOnce(ApprovalError) -> Refusal,
+    refuse: impl Fn(ApprovalError) -> Refusal,
 ) -> Result<(), Abort> {
     let ((operator_key, theft_ms), domain) = (txn.reads.operator_key()?, txn.keyring.domain());
     let period = (theft_ms.max(*changed_ms), txn.now_ms);
     let operators =
-        approval::check(action, approvals, domain, &operator_key, period).map_err(refuse)?;
+        approval::check(action, approvals, domain, &operator_key, period).map_err(&refuse)?;
     let operators: Vec<_> = operators.iter().map(u8::to_string).collect();
     txn.add_parameter(OPERATORS, operators.join(","));
 
@@ -30,12 +30,15 @@ pub(crate) fn use_operator_approvals(
     for signed in approvals {
         let signers =
             approval::find_signers(action, std::slice::from_ref(signed), domain, &operator_key);
-        if let Some(genuine) =
-            Approval::decode(&*signed.approval).ok().filter(|_| !signers.is_empty())
-        {
-            let signed_ms = genuine.signed_ms.min(txn.now_ms + CLOCK_LEAD_MS_MAX);
-            *changed_ms = (signed_ms + 1).max(*changed_ms);
+        let (Some(&operator), Ok(genuine)) = (signers.first(), Approval::decode(&*signed.approval))
+        else {
+            continue;
+        };
+        // Such an approval would either work again, or outdate all others until its time.
+        if genuine.signed_ms > txn.now_ms + CLOCK_LEAD_MS_MAX {
+            return Err(refuse(ApprovalError::Expired { operator }).into());
         }
+        *changed_ms = (genuine.signed_ms + 1).max(*changed_ms);
     }
     Ok(())
 }

@@ -225,5 +225,5 @@ fn the_only_approver_learns_that_a_trust_needs_another() {
     service.set_trust_terms("one-person", &[], "").reply.unwrap();
     service.add_principal("otto", &["operator"]);
     service.must("otto", set_approvers(&["olga"]));
-    assert_needs(service.call("olga", add("pod:a")), "needs 1 approvers besides the caller");
+    assert_needs(service.call("olga", add("pod:a")), "needs 1 approver besides the caller");
 }

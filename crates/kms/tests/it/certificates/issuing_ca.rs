@@ -71,21 +71,20 @@ fn no_certificate_outlives_the_ca() {
     assert_refused(service.call_with(&first, renewal()), "outside its period");
 }
 
-/// An operator's clock may lead by 15 minutes. A worse clock must not block the next change for longer.
 #[test]
-fn approvals_from_a_fast_clock_outdate_others_for_at_most_15_minutes() {
+fn approvals_from_a_clock_that_leads_by_15_minutes_work_once_and_later_ones_never() {
     const LEAD_MS_MAX: u64 = 900_000;
-    for lead_ms in [LEAD_MS_MAX, HOUR_MS] {
-        let mut service = Service::new();
-        let chain = service.new_ca_certificate(true);
-        let enable = |service: &mut Service, lead_ms: u64| {
-            service.now_ms += lead_ms;
-            let request = service.enabling(&chain, 3_600);
-            service.now_ms -= lead_ms;
-            service.call("olga", request)
-        };
-        enable(&mut service, lead_ms).reply.unwrap();
-        assert_denied(enable(&mut service, LEAD_MS_MAX), "approve again");
-        enable(&mut service, LEAD_MS_MAX + 1).reply.unwrap();
-    }
+    let mut service = Service::new();
+    let chain = service.new_ca_certificate(true);
+    let enable = |service: &mut Service, lead_ms: u64| {
+        service.now_ms += lead_ms;
+        let request = service.enabling(&chain, 3_600);
+        service.now_ms -= lead_ms;
+        service.call("olga", request)
+    };
+    assert_denied(enable(&mut service, LEAD_MS_MAX + 1), "the clock there is wrong");
+    enable(&mut service, LEAD_MS_MAX).reply.unwrap();
+    assert_denied(enable(&mut service, LEAD_MS_MAX), "older than the last change");
+    service.now_ms += 1;
+    enable(&mut service, LEAD_MS_MAX).reply.unwrap();
 }

@@ -12,7 +12,8 @@ pub(super) const ONLY_FOR_PRINCIPALS: &str =
     "under a policy that counts approvals, which only a principal can get";
 
 pub(super) fn too_few_approvers(approvals_min: u32) -> String {
-    format!("because it needs {approvals_min} approvers besides the caller")
+    let approvers = if approvals_min == 1 { "approver" } else { "approvers" };
+    format!("because it needs {approvals_min} {approvers} besides the caller")
 }
 
 /// `opened` is the id of the approval request, or a sentence that says why there is none.
