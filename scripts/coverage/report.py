@@ -35,7 +35,9 @@ def format_table(files: dict[str, dict[int, int]]) -> str:
         for name in (f"`{file.split('/')[1]}`", "all"):
             lines[name] += len(counts)
             unrun[name] += sum(count == 0 for count in counts.values())
-    rows = [f"| {it} | {lines[it]:,} | {unrun[it]:,} | {100 - 100 * unrun[it] / lines[it]:.1f} % |" for it in sorted(+lines)]
+    rows = [
+        f"| {it} | {lines[it]:,} | {unrun[it]:,} | {100 - 100 * unrun[it] / lines[it]:.1f} % |" for it in sorted(+lines)
+    ]
     return "\n".join(["| crate | lines | never run | coverage |", "|---|---:|---:|---:|", *rows])
 
 

@@ -93,7 +93,12 @@ class Shard:
         passed, catches = set(result.get("passed", [])), self.catches[mutant.file]
         tests = [it for it in self.tests if it.functions & reached and it.id not in passed]
         tests = [it for it in tests if it.seconds <= QUICK_SECONDS_MAX or not self.is_quick]
-        return sorted(tests, key=lambda it: it.seconds / (1 + 50 * catches[it.id]) / (1 + 3 * (it.program.crate == mutant.crate)))
+
+        def cost(test: Test) -> float:
+            is_own = test.program.crate == mutant.crate
+            return test.seconds / (1 + 50 * catches[test.id]) / (4 if is_own else 1)
+
+        return sorted(tests, key=cost)
 
     def run(self, mutant: Mutant) -> None:
         tests = self.select_tests(mutant)

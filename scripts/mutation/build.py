@@ -66,7 +66,9 @@ class Builder:
             changed[constant.file] = constant.apply((self.root / constant.file).read_text())
         return changed, places
 
-    def weave_file(self, text: str, functions: Mapping[Function, list[Mutant]]) -> tuple[str, list[tuple[range, Mutant]]]:
+    def weave_file(
+        self, text: str, functions: Mapping[Function, list[Mutant]]
+    ) -> tuple[str, list[tuple[range, Mutant]]]:
         woven, places, done = b"", [], 0
         for function in sorted(functions, key=lambda it: it.start):
             assert function.start >= done, f"{function.file} has a function within a function"
@@ -85,7 +87,9 @@ class Builder:
 
     def write(self, changed: Mapping[str, str]) -> None:
         """Leaves equal files alone, so that Cargo rebuilds little."""
-        listed = subprocess.check_output(["git", "ls-files", "-co", "--exclude-standard", "-z"], cwd=self.root, text=True)
+        listed = subprocess.check_output(
+            ["git", "ls-files", "-co", "--exclude-standard", "-z"], cwd=self.root, text=True
+        )
         for file in listed.split("\0"):
             source, copy = self.root / file, self.copy / file
             if not source.is_file():
@@ -101,7 +105,9 @@ class Builder:
         # Only the workspace's crates are incremental.
         settings = {"RUSTC_WORKSPACE_WRAPPER": str(HERE / "rustc"), "CARGO_INCREMENTAL": "1"}
         settings |= {"CARGO_PROFILE_CHECKS_CODEGEN_UNITS": "64", "AWS_LC_SYS_NO_JITTER_ENTROPY": "1"}
-        done = subprocess.run(command, cwd=self.copy, env=os.environ | settings, capture_output=True, text=True)
+        done = subprocess.run(
+            command, cwd=self.copy, env=os.environ | settings, capture_output=True, text=True, check=False
+        )
         programs, errors = [], []
         for message in map(json.loads, done.stdout.splitlines()):
             if message["reason"] == "compiler-message" and message["message"]["level"] == "error":

@@ -41,6 +41,7 @@ class Test:
                 env=os.environ | SETTINGS | variables,
                 capture_output=True,
                 timeout=seconds_max,
+                check=False,
             )
         except subprocess.TimeoutExpired:
             return "hangs"

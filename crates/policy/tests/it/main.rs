@@ -16,5 +16,5 @@ mod operators;
 mod properties;
 mod schedules;
 mod simulator;
+mod step_budget;
 mod warnings;
-mod work;
