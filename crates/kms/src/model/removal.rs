@@ -44,8 +44,9 @@ impl Right {
             A::SetPrincipalRoles | A::RequestRole => &[Self::Roles],
             A::SetPrincipalMark => &[Self::Mark],
             A::CreateEnrolmentToken | A::CreateAccessKey | A::EnrollMfa => &[Self::Credentials],
-            A::SetPrincipalTags | A::TagResource => &[Self::Tags],
-            A::CreateAlias | A::UpdateAlias => &[Self::Aliases],
+            // A Deny can test a tag or an alias, so its loss can give a right too.
+            A::SetPrincipalTags | A::TagResource | A::UntagResource => &[Self::Tags],
+            A::CreateAlias | A::UpdateAlias | A::DeleteAlias => &[Self::Aliases],
             A::CreateGrant => &[Self::Grants],
             A::EnableKey | A::CancelKeyDeletion | A::ImportKeyMaterial => &[Self::Use],
             A::ResumeAccount => &[Self::Accounts],
@@ -65,7 +66,7 @@ impl Right {
             A::SetPrincipalMark => Self::Mark,
             A::RevokeCertificate | A::DeleteAccessKey | A::ResetMfa => Self::Credentials,
             A::SetPrincipalTags | A::TagResource | A::UntagResource => Self::Tags,
-            A::UpdateAlias | A::DeleteAlias => Self::Aliases,
+            A::CreateAlias | A::UpdateAlias | A::DeleteAlias => Self::Aliases,
             A::RevokeGrant => Self::Grants,
             A::DisableKey | A::ScheduleKeyDeletion | A::DeleteImportedKeyMaterial => Self::Use,
             A::SuspendAccount => Self::Accounts,
@@ -137,7 +138,7 @@ mod tests {
                 A::SuspendLink | A::RemoveLink => true,
                 // No request gives these again.
                 A::EndIssuerSessions | A::DeleteApproval | A::DeleteCustomKeyStore => true,
-                // A rotation is no right, and a grantee retires the grants that it no longer needs.
+                // A rotation is no right, and a retirement counts only if it is not the grantee's.
                 A::DisableKeyRotation | A::RetireGrant => true,
                 // The scheduler's actions have no role.
                 _ => action.roles().is_empty(),

@@ -7,11 +7,12 @@
 //! ignore the removals of its own requester.
 
 use conclave_audit::parameters::{MARKED, parameter};
+use conclave_proto::audit::ApprovalStatement;
 
-use super::check::Check;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::action::Action;
+use crate::model::records::ApprovalRecord;
 use crate::model::removal::{Right, add_removal, count_of_others};
 
 /// Counts a request that has succeeded, if it is a removal.
@@ -21,7 +22,16 @@ pub(crate) fn record_removal(txn: &mut TxnBuilder<'_>, action: Action) -> Result
     if !txn.has_writes() || right == Right::Mark && parameter(&txn.entry, MARKED) == Some("true") {
         return Ok(());
     }
-    let resources = txn.entry.checks.iter().map(|check| &check.resource);
+    let resources = Vec::from_iter(txn.entry.checks.iter().map(|check| check.resource.clone()));
+    count_removal(txn, right, &resources)
+}
+
+/// Counts that the caller takes `right` away from the `resources`.
+pub(crate) fn count_removal(
+    txn: &mut TxnBuilder<'_>,
+    right: Right,
+    resources: &[String],
+) -> Result<(), DecideError> {
     for record in txn.reads.removal_records(right, resources)? {
         txn.reads.guard(record);
         let removals = add_removal(&txn.reads.unguarded_removals(record)?, &txn.caller.principal);
@@ -30,15 +40,25 @@ pub(crate) fn record_removal(txn: &mut TxnBuilder<'_>, action: Action) -> Result
     Ok(())
 }
 
+/// Whether a removal has ended the approval request. Adds no guard.
+pub(crate) fn is_ended(
+    txn: &mut TxnBuilder<'_>,
+    open: &ApprovalRecord,
+) -> Result<bool, DecideError> {
+    let action = Action::ALL.iter().find(|action| action.name() == open.statement.action);
+    let Some(&action) = action.filter(|_| open.steps.is_empty()) else { return Ok(false) };
+    Ok(txn.unguarded(|txn| count_removals(txn, action, &open.statement))? != open.removals)
+}
+
 /// How often the rights that a request gives have been taken away.
 pub(super) fn count_removals(
     txn: &mut TxnBuilder<'_>,
     action: Action,
-    checks: &[Check],
+    statement: &ApprovalStatement,
 ) -> Result<u64, DecideError> {
     let resources = match action {
-        Action::RequestRole => vec![txn.domain.principal_arn(&txn.caller.principal)],
-        _ => checks.iter().map(|check| check.resource.clone()).collect(),
+        Action::RequestRole => vec![txn.domain.principal_arn(&statement.requester)],
+        _ => statement.resources.clone(),
     };
     let mut count = 0;
     for right in Right::given_by(action) {

@@ -10,6 +10,7 @@ use prost::Message;
 
 use super::name_uses::{self, Receiver};
 use crate::engine::authorize::consent::{SecondPerson, Tally, own_consent};
+use crate::engine::authorize::removals::is_ended;
 use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
 use crate::engine::reads::RecordPage;
 use crate::model::access::{BuiltInRole, join_fingerprints, verify_approval};
@@ -80,7 +81,7 @@ impl ReadOperation for ListApprovals {
             let open = txn.reads.unguarded_approval(id)?;
             let Some(open) = open.filter(|open| !open.is_expired(txn.now_ms)) else { continue };
             let is_own = open.statement.requester == txn.caller.principal;
-            if !is_own && !may_approve(txn, &open)? {
+            if !is_own && !may_approve(txn, &open)? || is_ended(txn, &open)? {
                 continue;
             }
             let receivers = receivers_of(&open);
@@ -262,6 +263,13 @@ impl WriteOperation for Approve {
             return Err(Refusal::NotApprover {
                 principal: approver,
                 reason: "the requester never counts",
+            }
+            .into());
+        }
+        if is_ended(txn, &open)? {
+            return Err(Refusal::NotApprover {
+                principal: approver,
+                reason: "somebody has since changed what the request would give, so the requester must ask again",
             }
             .into());
         }

@@ -2,8 +2,12 @@
 
 use std::sync::Arc;
 
+use conclave_policy::without_role_path;
+
+use crate::engine::authorize::removals::count_removal;
 use crate::engine::reads::grant_record_id;
 use crate::model::records::GrantRecord;
+use crate::model::removal::Right;
 use crate::operations::prelude::*;
 use crate::params::GrantToken;
 
@@ -48,12 +52,23 @@ impl WriteOperation for RetireGrant {
         let grant = find_grant(txn, &self.key, self.grant)?;
         txn.check_dry_run(self.dry_run)?;
         txn.delete(grant_record_id(grant.id));
+        // Applications retire their own grants all the time, which takes nothing from anybody else.
+        if !is_grantee(txn, &grant) {
+            let key = txn.domain.key_arn(grant.key);
+            count_removal(txn, Right::Grants, &[key])?;
+        }
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 
     fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         Response::RetireGrant(v1::RetireGrantResponse {})
     }
+}
+
+fn is_grantee(txn: &TxnBuilder<'_>, grant: &GrantRecord) -> bool {
+    let grantee = without_role_path(&grant.grantee);
+    grantee == txn.domain.principal_arn(&txn.caller.principal)
+        || txn.entry.roles.iter().any(|role| grantee == txn.domain.role_arn(role))
 }
 
 /// Finds a grant of a key. The key may be in any state.

@@ -143,6 +143,82 @@ fn the_search_regains_rights_below_the_level_where_no_removal_is_counted() {
     assert_eq!(search.regained, expected.collect());
 }
 
+impl Search {
+    /// Approves `request` of `requester`, runs `between`, and returns whether the approval still works.
+    fn outlasts(
+        requester: &str,
+        request: fn(&str) -> Request,
+        between: impl FnOnce(&mut Self),
+    ) -> bool {
+        let mut search = Self::new(Feature::LEVEL_MAX);
+        search.service.must(BOSS, create_alias("alias/a", &search.key));
+        let (caller, request) = (search.service.caller(requester), request(&search.key));
+        let id = approval_id(search.service.call_as(&caller, &request));
+        search.service.sign_approval(&search.approver, &id);
+        between(&mut search);
+        let listed: v1::ListApprovalsResponse =
+            search.service.call(requester, v1::ListApprovalsRequest::default()).response();
+        let result = search.service.call_as(&caller, &request);
+        let is_allowed = result.reply.is_ok();
+        assert_eq!(listed.requests.len(), usize::from(is_allowed));
+        assert_eq!(result.entry.reason.contains("earlier approvals have ended"), !is_allowed);
+        is_allowed
+    }
+}
+
+#[test]
+fn a_new_tag_or_alias_ends_the_approvals_to_remove_one_because_a_deny_may_test_it() {
+    let untag = |key: &str| {
+        let request =
+            v1::UntagResourceRequest { key_id: key.into(), tag_keys: vec!["frozen".into()] };
+        request.try_into().unwrap()
+    };
+    let delete =
+        |_: &str| v1::DeleteAliasRequest { alias_name: "alias/a".into() }.try_into().unwrap();
+    assert!(Search::outlasts("key-tags", untag, |_| {}));
+    assert!(!Search::outlasts("key-tags", untag, |it| {
+        let (key_id, tags) = (it.key.clone(), tags(&[("frozen", "yes")]));
+        it.service.must(BOSS, v1::TagResourceRequest { key_id, tags });
+    }));
+    assert!(Search::outlasts("aliases", delete, |_| {}));
+    assert!(!Search::outlasts("aliases", delete, |it| {
+        it.service.must(BOSS, create_alias("alias/frozen", &it.key));
+    }));
+}
+
+#[test]
+fn only_the_grantee_retires_a_grant_without_ending_the_approvals_for_grants() {
+    for (grantee, outlasts) in [("user/boss", true), ("role/all", true), ("user/uma", false)] {
+        let retire = |it: &mut Search| {
+            let request = v1::CreateGrantRequest {
+                grantee_principal: format!("arn:aws:iam::{ACCOUNT}:{grantee}"),
+                retiring_principal: format!("arn:aws:iam::{ACCOUNT}:user/{BOSS}"),
+                ..grant(&it.key)
+            };
+            let v1::CreateGrantResponse { grant_token, .. } =
+                it.service.call(BOSS, request).response();
+            it.service.must(BOSS, v1::RetireGrantRequest { grant_token, ..Default::default() });
+        };
+        let give = |key: &str| grant(key).try_into().unwrap();
+        assert_eq!(Search::outlasts("grants", give, retire), outlasts, "{grantee}");
+    }
+}
+
+#[test]
+fn an_ended_request_takes_no_approval_and_makes_room_for_the_next_request() {
+    let mut search = Search::new(Feature::LEVEL_MAX);
+    let Search { service, key, approver, .. } = &mut search;
+    let enable = || v1::EnableKeyRequest { key_id: key.clone() };
+    let id = approval_id(service.call("use", enable()));
+    let approve = service.approval(approver, &id);
+    service.must(BOSS, v1::DisableKeyRequest { key_id: key.clone() });
+    let refusal =
+        service.call_as(&approver.caller(service), &approve.try_into().unwrap()).entry.reason;
+    assert!(refusal.contains("must ask again"), "{refusal}");
+    approval_id(service.call("use", grant(key)));
+    assert_eq!(service.store.list(Kind::Approval, None, 2).len(), 1);
+}
+
 struct Search {
     service: Service,
     start: MemoryStore,
@@ -165,7 +241,8 @@ impl Search {
         let mut service = Service::of_domain_at_level("eu", 1, level);
         let key = service.key("");
         add_empty_account(&mut service, "team", TEAM);
-        let giving = CASES.map(|case| (case.give)(&key).action().policy_name());
+        let mut giving = CASES.map(|case| (case.give)(&key).action().policy_name()).to_vec();
+        giving.extend(["kms:UntagResource", "kms:DeleteAlias"].map(str::to_owned));
         let guarded = json!({ "Statement": {
             "Effect": "Deny", "Action": giving, "Resource": "*",
             "Condition": { "NumericLessThan": { "conclave:Approvals": 1 } },

@@ -10,6 +10,8 @@ pub(super) const LACKS_MARK: &str = "because the request needs two people, and o
     principal counts as the first. Leave it to such a person, or see `conclave principal mark --help`";
 pub(super) const ONLY_FOR_PRINCIPALS: &str =
     "under a policy that counts approvals, which only a principal can get";
+pub(super) const LOST_APPROVALS: &str =
+    ". Its earlier approvals have ended, because somebody has since changed what it would give";
 
 pub(super) fn too_few_approvers(approvals_min: u32) -> String {
     let approvers = if approvals_min == 1 { "approver" } else { "approvers" };

@@ -64,6 +64,8 @@ struct Pending {
     open: Option<ApprovalRecord>,
     /// The record for a new approval request.
     new: ApprovalRecord,
+    /// Whether a removal has ended earlier approvals of the request.
+    has_lost_approvals: bool,
     second_person: SecondPerson,
     tally: Tally,
 }
@@ -115,7 +117,7 @@ pub(super) fn evaluate(
         approved.hint = Some(advice::LACKS_MARK.to_owned());
         return Ok(approved);
     }
-    let Pending { id, open, new, second_person, tally } = pending;
+    let Pending { id, open, new, has_lost_approvals, second_person, tally } = pending;
     let opened = match request.operation().check_before_approval(txn) {
         Err(Abort::Refused(refusal)) => {
             Err(format!("Nobody is asked, since it would fail: {refusal}"))
@@ -127,7 +129,8 @@ pub(super) fn evaluate(
     let opened = opened.map(|()| *id.id());
     approved.approval_id = opened.as_ref().ok().copied();
     let approvals = (tally.of_approvers, needed);
-    approved.hint = Some(advice::explain(txn, subject, lack, approvals, second_person, opened)?);
+    let hint = advice::explain(txn, subject, lack, approvals, second_person, opened)?;
+    approved.hint = Some(if has_lost_approvals { hint + advice::LOST_APPROVALS } else { hint });
     Ok(approved)
 }
 
@@ -141,15 +144,20 @@ fn find_pending(
     let needs_second_person = demand.needs_second_person;
     let (id, statement, documents) =
         describe_request(txn, subject, request, request_digest, demand)?;
-    let removals = count_removals(txn, request.action(), demand.checks)?;
+    let removals = count_removals(txn, request.action(), &statement)?;
+    let now_ms = txn.now_ms;
     let is_valid = |open: &ApprovalRecord| {
-        !open.is_expired(txn.now_ms)
+        !open.is_expired(now_ms)
             && open.steps.is_empty()
             && open.removals == removals
             && open.statement.policies_digest == statement.policies_digest
             && open.needs_second_person == needs_second_person
     };
-    let open = txn.reads.approval(id)?.filter(is_valid);
+    let stored = txn.reads.approval(id)?;
+    let has_lost_approvals = stored.as_ref().is_some_and(|it| {
+        it.removals != removals && it.steps.is_empty() && !it.approval.signatures.is_empty()
+    });
+    let open = stored.filter(is_valid);
     let plan = trust_plans::find_plan(txn, subject, &demand.steps, needs_second_person)?;
     let (id, mut open) = match plan {
         Some((id, plan)) => (id, Some(plan)),
@@ -172,7 +180,7 @@ fn find_pending(
         needs_second_person,
         removals,
     };
-    Ok(Pending { id, open, new, second_person, tally })
+    Ok(Pending { id, open, new, has_lost_approvals, second_person, tally })
 }
 
 /// Deletes the approval request of an allowed request, or takes a step of its plan.

@@ -2,6 +2,7 @@
 
 use conclave_store::RecordId;
 
+use crate::engine::authorize::removals::is_ended;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::records::{APPROVALS_MAX, ApprovalRecord};
@@ -11,7 +12,7 @@ const STATEMENT_BYTES_MAX: usize = 8 << 10;
 /// The largest policies, and the trusts that get them.
 const DOCUMENTS_BYTES_MAX: usize = 36 << 10;
 
-/// Stores a new approval request, and deletes the caller's expired requests. The inner error is a
+/// Stores a new approval request, and deletes the caller's expired and ended requests. The inner error is a
 /// sentence for the caller.
 pub(super) fn open_request(
     txn: &mut TxnBuilder<'_>,
@@ -34,7 +35,7 @@ pub(super) fn open_request(
             continue;
         }
         match txn.reads.unguarded_approval(other)? {
-            Some(open) if open.is_expired(txn.now_ms) => txn.delete(other),
+            Some(open) if open.is_expired(txn.now_ms) || is_ended(txn, &open)? => txn.delete(other),
             _ => others += 1,
         }
     }
