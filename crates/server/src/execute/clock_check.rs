@@ -3,6 +3,8 @@
 //! Of two reachable voters, the slower clock gives the cluster time. When the third voter returns,
 //! that time jumps ahead, and a deletion that was dated in between could be due at once.
 
+use std::time::{Duration, Instant};
+
 use conclave_api::error::{RequestError, unavailable};
 use conclave_proto::record::Member;
 use futures::StreamExt;
@@ -14,6 +16,9 @@ use crate::status::fetch_member_status;
 
 /// How far a clock may be ahead of the cluster time, and so the most that a waiting period loses.
 const LEAD_MS_MAX: u64 = 10 * 60_000;
+
+/// The cluster time never falls, so a confirmation loses at most its age.
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The clocks of the voters that have answered so far.
 #[derive(Default)]
@@ -43,7 +48,9 @@ impl ClockTally {
 
 /// Refuses to schedule a deletion while a clock is ahead, unless a majority confirms the cluster time.
 pub(super) async fn check_clocks(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {
-    if !hosted.is_open() {
+    let began = Instant::now();
+    let is_fresh = |confirmed: Instant| began.duration_since(confirmed) < CONFIRMATION_AGE_MAX;
+    if !hosted.is_open() || node.clocks_confirmed.lock().is_some_and(is_fresh) {
         return Ok(());
     }
     let Some(cluster_ms) = hosted.replica.now_ms() else { return Ok(()) };
@@ -56,6 +63,9 @@ pub(super) async fn check_clocks(node: &Node, hosted: &HostedDomain) -> Result<(
         && let Some(clock_ms) = clocks.next().await
     {
         clock_ms.into_iter().for_each(|clock_ms| tally.count(clock_ms, cluster_ms));
+    }
+    if tally.is_confirmed(count) {
+        *node.clocks_confirmed.lock() = Some(began);
     }
     match tally.is_in_doubt(count) {
         true => Err(unavailable(

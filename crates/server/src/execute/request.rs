@@ -103,7 +103,7 @@ async fn admit_and_commit(
     check_restriction(&hosted, request.action()).inspect_err(|_| {
         node.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
     })?;
-    if request.action() == Action::ScheduleKeyDeletion {
+    if matches!(request.action(), Action::ScheduleKeyDeletion | Action::DestroyStoredKey) {
         // Boxed to keep the future of each request small.
         Box::pin(check_clocks(node, &hosted)).await?;
     }

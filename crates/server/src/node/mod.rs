@@ -123,6 +123,8 @@ pub(crate) struct Node {
     /// `None` without `audit.archive_to`.
     pub(crate) archive: Option<Arc<ArchiveLocation>>,
     pub(crate) status_cache: StatusCache,
+    /// When a majority of the voters' clocks has last confirmed the cluster time.
+    pub(crate) clocks_confirmed: Mutex<Option<Instant>>,
     /// The start of the newest shared read barrier, and whether the barrier has succeeded.
     pub(crate) last_refresh: tokio::sync::Mutex<Option<(Instant, bool)>>,
     pub(crate) last_failure: LastFailure,
@@ -210,6 +212,7 @@ impl Node {
             throttles: Throttles::new(&limits),
             membership: MembershipState::default(),
             status_cache: StatusCache::default(),
+            clocks_confirmed: Mutex::default(),
             last_refresh: tokio::sync::Mutex::default(),
             last_failure: LastFailure::default(),
             started: Instant::now(),
