@@ -163,6 +163,7 @@ impl CliError {
                 "name": self.name(),
                 "message": self.message(),
                 "request_id": self.request_id(),
+                "hint": self.hint(),
             }})
             .to_string(),
         };

@@ -79,7 +79,7 @@ Exit codes:
   6  no quorum: `status` or `doctor` found that the domain cannot serve
 
 With --output json, results are one JSON object on stdout and errors are one JSON object on stderr:
-  {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
+  {\"error\":{\"name\":…,\"message\":…,\"request_id\":…,\"hint\":…}}";
 
 /// Groups the commands at the top level, and shows the global options on a page of their own.
 ///

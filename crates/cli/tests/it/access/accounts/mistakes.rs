@@ -69,6 +69,7 @@ pub(super) fn check_hidden_parts(admin: &Person<'_>, owner: &Person<'_>, key: &s
     let refused = admin.sign_in(admin.cluster.cli()).args(describe).output().unwrap();
     let text = String::from_utf8(refused.stderr).unwrap();
     assert!(text.contains("does not exist\nThis covers your account"), "{text}");
+    admin.fail(&format!("key describe {key}"), "This covers your account");
     assert!(read_text(admin, "audit status").contains("No shipping target"));
     assert!(read_text(owner, "audit status").contains("Only the first account"));
     assert_eq!(owner.succeed("audit status")["omits_targets"], true);
