@@ -4,8 +4,8 @@ use conclave_proto::v1::NodeStatus;
 
 use crate::health::Problem;
 
-/// The problems of `after` that `before` lacks. A new leader takes over the problems of the leader's
-/// jobs, so the node in a problem's subject makes no difference.
+/// The problems of `after` that are new, worse or more frequent than in `before`. A new leader takes
+/// over the problems of the leader's jobs, so a problem may move to another node.
 pub fn find_new_problems(
     before: &[Problem],
     after: Vec<Problem>,
@@ -15,8 +15,12 @@ pub fn find_new_problems(
         let words = problem.subject.split(' ').filter(|word| nodes.iter().all(|it| it.id != *word));
         (problem.code.clone(), words.collect::<Vec<_>>().join(" "))
     };
-    let known: Vec<_> = before.iter().map(key).collect();
-    after.into_iter().filter(|it| !it.may_come_with_use() && !known.contains(&key(it))).collect()
+    let mut unmatched = Vec::from_iter(before);
+    let mut is_known = |new: &Problem| {
+        let is_same = |old: &&Problem| key(old) == key(new) && old.severity <= new.severity;
+        unmatched.iter().position(is_same).map(|at| unmatched.remove(at)).is_some()
+    };
+    after.into_iter().filter(|it| !it.may_come_with_use() && !is_known(it)).collect()
 }
 
 #[cfg(test)]
@@ -25,12 +29,14 @@ mod tests {
     use crate::health::Code;
 
     #[test]
-    fn a_problem_that_moves_with_the_leader_or_comes_with_the_canary_is_not_new() {
-        let problem = |code, subject| Problem::warning(code, subject, String::new(), "");
+    fn a_problem_is_new_if_it_spreads_or_worsens_but_not_if_it_moves() {
+        let warning = |code, subject| Problem::warning(code, subject, String::new(), "");
         let nodes = ["n1", "n2"].map(|id| NodeStatus { id: id.to_owned(), ..Default::default() });
-        let before = [problem(Code::NodeNotice, "n1 siem")];
-        let new = [problem(Code::NodeNotice, "n2 archive"), problem(Code::HsmFailed, "n1 siem")];
-        let old = [problem(Code::NodeNotice, "n2 siem"), problem(Code::BackupLacksKey, "")];
-        assert_eq!(find_new_problems(&before, [old, new.clone()].concat(), &nodes), new);
+        let before = [warning(Code::HsmFailed, "n1")];
+        let count = |after: &[Problem]| find_new_problems(&before, after.to_vec(), &nodes).len();
+        assert_eq!(count(&[warning(Code::HsmFailed, "n2"), warning(Code::BackupLacksKey, "")]), 0);
+        assert_eq!(count(&[warning(Code::HsmFailed, "n1"), warning(Code::HsmFailed, "n2")]), 1);
+        assert_eq!(count(&[Problem::failure(Code::HsmFailed, "n1", String::new(), "")]), 1);
+        assert_eq!(count(&[warning(Code::KmsFailed, "n1")]), 1);
     }
 }
