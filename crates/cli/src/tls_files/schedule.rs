@@ -119,7 +119,7 @@ async fn attempt(
 /// the limit of its family, and hourly attempts would reach that limit within eleven days.
 fn retry_pause_secs(error: &CliError, left_secs: i64) -> i64 {
     let was_issued = matches!(error, CliError::UnusableCertificate(_));
-    (left_secs / 10).min(if was_issued { 86_400 } else { 3_600 })
+    (left_secs / 10).min(if was_issued { (left_secs / 50).max(86_400) } else { 3_600 })
 }
 
 fn half_life_secs(certificate: &Identity) -> i64 {
@@ -144,7 +144,7 @@ mod tests {
     fn unusable_certificates_do_not_fill_the_family() {
         const FAMILY_MAX: usize = 256;
         let unusable = CliError::UnusableCertificate(MaterialError::KeyMismatch);
-        for half_life_days in [1, 15, 45] {
+        for half_life_days in [1, 15, 45, 199] {
             let (mut left_secs, mut attempts) = (half_life_days * 86_400, 0);
             while left_secs > 0 {
                 left_secs -= retry_pause_secs(&unusable, left_secs).max(1);
