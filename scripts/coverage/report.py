@@ -10,7 +10,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/testing.md"
 TABLE = re.compile(r"(<!-- coverage -->\n).*?(<!-- end of coverage -->)", re.DOTALL)
 SOURCE = re.compile(r"crates/(?!testing/|planted-bugs/)[^/]+/src/.*")
-TEST_FILE = re.compile(r".*(/tests/|tests\.rs$|/testing(/|\.rs$))")
+TEST_FILE = re.compile(r".*(tests/|tests\.rs$|/testing(/|\.rs$))")
 TEST_MODULE = re.compile(r"^#\[cfg\((?:all\()?test\b.*\n(?:pub\S* )?mod \w+ \{", re.MULTILINE)
 
 

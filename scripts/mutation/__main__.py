@@ -54,6 +54,7 @@ class Shard:
         self.unfinished: set[Mutant] = set()
         self.unviable = {it for it in mutants if self.read(it).get("verdict") == "unviable"}
         self.tests = self.measure(self.build())
+        self.test_ids = {test.id for test in self.tests}
 
     def read(self, mutant: Mutant) -> dict[str, Any]:
         return self.results.get(mutant.name, mutant.digest)
@@ -84,7 +85,7 @@ class Shard:
     def select_tests(self, mutant: Mutant) -> list[Test]:
         """The tests that reach the mutant and have not met it yet, the most promising first."""
         result = self.read(mutant)
-        if result.get("verdict") in ("unviable", "caught"):
+        if result.get("verdict") == "unviable" or result.get("by") in self.test_ids:
             return []
         if mutant.function:
             reached = {self.builder.functions[mutant.function]}
@@ -102,11 +103,12 @@ class Shard:
 
     def run(self, mutant: Mutant) -> None:
         tests = self.select_tests(mutant)
-        if not tests and self.read(mutant):
+        result = self.read(mutant)
+        if not tests and result and result.get("by") in self.test_ids | {None}:
             return
         if not mutant.function and time.monotonic() < self.deadline and not self.build(mutant):
             return
-        passed = list(self.read(mutant).get("passed", []))
+        passed = list(result.get("passed", []))
         for test in tests:
             if time.monotonic() + test.seconds > self.deadline:
                 self.unfinished.add(mutant)

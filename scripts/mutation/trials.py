@@ -48,7 +48,13 @@ class Test:
         return (done.stdout + done.stderr).decode(errors="replace") if done.returncode else None
 
     def catches(self, copy: Path, number: int) -> bool:
-        return self.run(copy, {"MUTANT": str(number)}, 20 + 10 * self.seconds) is not None
+        """A mutant of a constant has the number 0, and a program that cannot run without it."""
+        seconds_max = 20 + 10 * self.seconds
+        if self.run(copy, {"MUTANT": str(number)}, seconds_max) is None:
+            return False
+        if number and (failure := self.run(copy, {}, seconds_max)):
+            raise SystemExit(f"{self.id} fails without a mutant:\n{failure}")
+        return True
 
     def measure(self, copy: Path) -> None:
         """Finds the test's time, and the functions that it calls."""
