@@ -14,8 +14,8 @@ pub(crate) async fn limit_absence(app: &App, error: CliError) -> CliError {
     let CliError::Client(refusal) = &error else { return error };
     let hint = match refusal.cause() {
         Some(RefusalCause::UnknownKey) => {
-            "This covers your account and the keys that are shared with it; see `conclave key list`. \
-             For the audit entries of another account's key, give its ARN."
+            "This covers your account; see `conclave key list`. A key of another account needs its \
+             ARN and, except in the audit log, a policy or a grant that shares it for this action."
         }
         Some(RefusalCause::UnknownPrincipal) => {
             "This covers only your account; see `conclave principal list`."

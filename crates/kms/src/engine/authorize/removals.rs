@@ -18,8 +18,10 @@ use crate::model::removal::{Right, add_removal, count_of_others};
 /// Counts a request that has succeeded, if it is a removal.
 pub(crate) fn record_removal(txn: &mut TxnBuilder<'_>, action: Action) -> Result<(), DecideError> {
     let Some(right) = Right::taken_by(action) else { return Ok(()) };
-    // A script that repeats the present state must not end every approval.
-    if !txn.has_writes() || right == Right::Mark && parameter(&txn.entry, MARKED) == Some("true") {
+    // A script that repeats the present state must not end every approval. But whoever disables a
+    // key again, or suspends an account again, means it to stay so.
+    let is_repetition = !txn.has_writes() && !matches!(right, Right::Use | Right::Accounts);
+    if is_repetition || right == Right::Mark && parameter(&txn.entry, MARKED) == Some("true") {
         return Ok(());
     }
     let resources = Vec::from_iter(txn.entry.checks.iter().map(|check| check.resource.clone()));

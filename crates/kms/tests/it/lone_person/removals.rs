@@ -187,6 +187,19 @@ fn a_new_tag_or_alias_ends_the_approvals_to_remove_one_because_a_deny_may_test_i
 }
 
 #[test]
+fn disabling_a_disabled_key_ends_the_approvals_to_enable_it() {
+    let mut search = Search::new(Feature::LEVEL_MAX);
+    let Search { service, key, approver, .. } = &mut search;
+    let disable = v1::DisableKeyRequest { key_id: key.clone() };
+    let enable = v1::EnableKeyRequest { key_id: key.clone() };
+    service.must(BOSS, disable.clone());
+    let id = approval_id(service.call("use", enable.clone()));
+    service.sign_approval(approver, &id);
+    service.must(BOSS, disable);
+    assert_eq!(approval_id(service.call("use", enable)), id);
+}
+
+#[test]
 fn only_the_grantee_retires_a_grant_without_ending_the_approvals_for_grants() {
     for (grantee, outlasts) in [("user/boss", true), ("role/all", true), ("user/uma", false)] {
         let retire = |it: &mut Search| {
@@ -210,10 +223,9 @@ fn an_ended_request_takes_no_approval_and_makes_room_for_the_next_request() {
     let Search { service, key, approver, .. } = &mut search;
     let enable = || v1::EnableKeyRequest { key_id: key.clone() };
     let id = approval_id(service.call("use", enable()));
-    let approve = service.approval(approver, &id);
+    let approve = approver.sign(&service.show_approval("amy", &id).unwrap());
     service.must(BOSS, v1::DisableKeyRequest { key_id: key.clone() });
-    let refusal =
-        service.call_as(&approver.caller(service), &approve.try_into().unwrap()).entry.reason;
+    let refusal = service.call_with(&approver.certificate, approve).entry.reason;
     assert!(refusal.contains("must ask again"), "{refusal}");
     approval_id(service.call("use", grant(key)));
     assert_eq!(service.store.list(Kind::Approval, None, 2).len(), 1);
