@@ -66,7 +66,8 @@ impl Right {
             A::SetPrincipalMark => Self::Mark,
             A::RevokeCertificate | A::DeleteAccessKey | A::ResetMfa => Self::Credentials,
             A::SetPrincipalTags | A::TagResource | A::UntagResource => Self::Tags,
-            A::CreateAlias | A::UpdateAlias | A::DeleteAlias => Self::Aliases,
+            // An approval to delete an alias names its key, and so fits no alias that comes later.
+            A::UpdateAlias | A::DeleteAlias => Self::Aliases,
             A::RevokeGrant => Self::Grants,
             A::DisableKey | A::ScheduleKeyDeletion | A::DeleteImportedKeyMaterial => Self::Use,
             A::SuspendAccount => Self::Accounts,

@@ -158,6 +158,7 @@ impl Search {
         between(&mut search);
         let listed: v1::ListApprovalsResponse =
             search.service.call(requester, v1::ListApprovalsRequest::default()).response();
+        let caller = search.service.caller(requester);
         let result = search.service.call_as(&caller, &request);
         let is_allowed = result.reply.is_ok();
         assert_eq!(listed.requests.len(), usize::from(is_allowed));
@@ -182,7 +183,8 @@ fn a_new_tag_or_alias_ends_the_approvals_to_remove_one_because_a_deny_may_test_i
     }));
     assert!(Search::outlasts("aliases", delete, |_| {}));
     assert!(!Search::outlasts("aliases", delete, |it| {
-        it.service.must(BOSS, create_alias("alias/frozen", &it.key));
+        it.service.must(BOSS, v1::DeleteAliasRequest { alias_name: "alias/a".into() });
+        it.service.must(BOSS, create_alias("alias/a", &it.key));
     }));
 }
 
