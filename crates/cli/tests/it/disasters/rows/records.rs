@@ -201,10 +201,7 @@ pub(super) fn row(kind: Kind) -> Row {
                 site.approve("auditor", &site.ask(&name, &used));
                 site.attempt_as(&name, &used).unwrap();
                 site.attempt_as(&name, "access end auditor").unwrap();
-                probe(move |site| {
-                    site.attempt_as("auditor", &format!("approval approve {id} --yes"))?;
-                    is_refused(name, &kept, "approval approve")(site)
-                })
+                is_refused("auditor".to_owned(), &format!("approval approve {id} --yes"), "is open")
             })
         }
         Kind::Services => Row::new("services with a managed key", ALWAYS, |site| {
