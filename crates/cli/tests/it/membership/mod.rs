@@ -7,6 +7,7 @@ mod init;
 mod join_token;
 mod leaving;
 mod members;
+mod refusals;
 mod regions;
 mod rolling;
 pub mod stalled;

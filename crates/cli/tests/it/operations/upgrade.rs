@@ -106,6 +106,18 @@ fn the_feature_level_rises_only_for_an_operator_and_with_every_member() {
     }
 }
 
+/// An older version could otherwise join, and misread the records of the newer level.
+#[test]
+fn the_feature_level_never_falls() {
+    let cluster = Cluster::start(1);
+    let cause = format!("has feature level {FEATURE_LEVEL}, and the level never falls");
+    for lower in [FEATURE_LEVEL - 1, 1] {
+        let refused = upgrade(&cluster, &["finalize", &lower.to_string()]).unwrap_err();
+        assert!(refused.contains(&cause), "{lower}: {refused}");
+    }
+    assert_eq!(upgrade(&cluster, &["status"]).unwrap()["feature_level"], FEATURE_LEVEL);
+}
+
 pub(super) fn upgrade(cluster: &Cluster, args: &[&str]) -> Result<Value, String> {
     json(cluster.cli().args(["--timeout", "60", "--output", "json", "upgrade"]).args(args))
 }

@@ -206,3 +206,52 @@ fn bad_settings_change_nothing_and_the_goal_is_reported_everywhere() {
     cluster.set_endpoints(&["n1"]);
     wait_for("the unmet goal", LONG, || (placement(&cluster)["goal_met"] == false).then_some(()));
 }
+
+/// Starts a node for each item of `regions`, and allows the regions a and b. Commands call only n1.
+fn start_allowing_a_and_b(regions: &str) -> Cluster {
+    let mut cluster = Cluster::start_with(regions.split(',').count(), &["--regions", regions]);
+    cluster.set_endpoints(&["n1"]);
+    run(&mut cluster.command("domain set --regions a,b", K));
+    cluster
+}
+
+/// Asserts that the region b stays allowed for `cause`, until its node `id` is removed.
+fn assert_b_stays_until_removal(cluster: &Cluster, id: &str, cause: &str) {
+    let narrow = "domain set --regions a";
+    let refused = refusal(cluster, narrow, K);
+    assert!(refused.contains(cause), "{refused}");
+    assert_eq!(placement(cluster)["regions"], json!(["a", "b"]));
+
+    run(&mut cluster.command(&format!("--timeout 60 node remove {id}"), &[]));
+    wait_for("a complete new root key", LONG, || {
+        cluster.status().filter(|it| it["share_epoch"] != 1 && it["pending_epoch"].is_null())
+    });
+    run(&mut cluster.command(narrow, K));
+    assert_eq!(placement(cluster)["regions"], json!(["a"]));
+}
+
+/// The old root key is still valid, and n3 has a share of it in the region b.
+#[test]
+#[ignore = "long: a further fault"]
+fn the_regions_do_not_narrow_while_a_new_root_key_is_pending() {
+    let mut cluster = start_allowing_a_and_b("a,a,b");
+    cluster.kill("n3");
+    let rotated = json(&mut cluster.command("--timeout 60 operator rotate-root", &[])).unwrap();
+    assert_eq!(rotated["missing"], json!(["n3"]));
+    assert_b_stays_until_removal(&cluster, "n3", "a new root key is pending");
+}
+
+/// The admission of n2 broke off, so n2 is no member, but may have the root key in the region b.
+#[test]
+#[ignore = "long: a further fault"]
+fn the_regions_do_not_narrow_while_an_admission_is_unfinished() {
+    let mut cluster = start_allowing_a_and_b("a");
+    cluster.add_spare_node("n2");
+    let config = cluster.node("n2").config.clone();
+    let text = fs::read_to_string(&config).unwrap();
+    fs::write(&config, format!("domain = \"{}\"\n{text}", "1".repeat(32))).unwrap();
+    cluster.restart_in("n2", "b");
+    let refused = json(&mut cluster.add_command(&["n2"])).unwrap_err();
+    assert!(refused.contains("did not confirm its admission"), "{refused}");
+    assert_b_stays_until_removal(&cluster, "n2", "n2 is admitted, but is no voter yet");
+}
