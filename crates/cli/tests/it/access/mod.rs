@@ -4,4 +4,5 @@ pub(crate) mod accounts;
 mod apply;
 mod commands;
 mod explain;
+mod sessions;
 mod situations;

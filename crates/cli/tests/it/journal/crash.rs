@@ -102,3 +102,42 @@ fn crash_and_finish(site: &mut Site, restored: &Path, nth: u64, all: &[Ciphertex
 fn parameter<'a>(entry: &'a Value, name: &str) -> Option<&'a str> {
     entry["parameters"].as_array()?.iter().find(|it| it["name"] == name)?["value"].as_str()
 }
+
+#[test]
+#[ignore = "long: a further fault"]
+fn a_restore_does_not_finish_while_its_saved_keys_are_missing_or_changed() {
+    let mut site = Site::with_folder(1, &[]);
+    site.turn_on("follow");
+    // The keys are behind a gap, so the node has to add them.
+    site.call("principal remove key-user");
+    site.wait_until_saved();
+    let keys = site.create_keys(2);
+    site.wait_until_saved();
+    site.destroy();
+    fs::remove_file(&objects(&site)[0]).unwrap();
+    run(&mut site.restore_command(&[]));
+    let file = site.cluster.domain_dir("n1").join("saved-keys");
+    let saved = fs::read(&file).unwrap();
+    let finish = |site: &Site| {
+        wait_for("an answer about the shares", LONG, || {
+            let answer = json(&mut site.with_shares("recover finish"));
+            let is_early =
+                |error: &String| error.contains("not known here") || error.contains("Throttling");
+            (!answer.as_ref().is_err_and(is_early)).then_some(answer)
+        })
+    };
+    let cause = "the file saved-keys in the data directory is missing or was changed";
+
+    fs::remove_file(&file).unwrap();
+    site.start_alone("n1");
+    let missing = finish(&site).unwrap_err();
+    assert!(missing.contains(cause), "{missing}");
+
+    fs::write(&file, &saved[..saved.len() - 1]).unwrap();
+    let changed = finish(&site).unwrap_err();
+    assert!(changed.contains(cause), "{changed}");
+
+    fs::write(&file, &saved).unwrap();
+    assert_eq!(finish(&site).unwrap()["restored_keys"], keys.len());
+    assert_eq!(site.assert_decrypts(&keys).len(), keys.len());
+}

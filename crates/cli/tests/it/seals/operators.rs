@@ -278,3 +278,23 @@ fn when_all_hsms_are_lost_k_operator_shares_open_the_domain_and_deal_anew() {
         assert!(String::from_utf8_lossy(&listed.stdout).contains(action), "{listed:?}");
     }
 }
+
+#[test]
+fn only_an_operator_seals_a_node_and_other_attempts_are_audited() {
+    let cluster = Cluster::start(1);
+    let others = ["key-user", "key-administrator", "auditor"];
+    for principal in others {
+        let refused = json(cluster.cli_as(principal).args(["operator", "seal"])).unwrap_err();
+        assert!(refused.contains("AccessDenied"), "{principal}: {refused}");
+    }
+    assert_eq!(cluster.own_status("n1").unwrap()["state"], "open");
+    let audited = |filter: &str| {
+        let list = format!("audit list --action SealNode {filter}");
+        json(&mut cluster.command(&list, &[])).unwrap()["entries"].as_array().unwrap().len()
+    };
+    assert_eq!(others.map(|principal| audited(&format!("--principal {principal}"))), [1; 3]);
+    assert_eq!(audited("--outcome success"), 0);
+
+    run(cluster.cli_as("operator").args(["operator", "seal"]));
+    cluster.wait_state("n1", "sealed");
+}

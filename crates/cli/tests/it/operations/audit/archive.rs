@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use super::{assert_fails, audit, auditor, create_key};
-use crate::harness::traffic::{SEGMENT_ENTRIES, add_large_entries};
+use crate::harness::traffic::{SEGMENT_ENTRIES, add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use crate::operations::backup::create;
 use crate::operations::restore::{restore_command, restore_into};
@@ -130,4 +130,85 @@ fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
     restore_into(&mut cluster, "r1", &backups, &late);
     auditor(&cluster, "export --out restored.jsonl");
     assert_eq!(auditor(&cluster, &format!("verify --in {all} restored.jsonl"))["first"], 0);
+}
+
+const NO_RETENTION: &str = "[audit]\nretention_days_min = 0";
+
+/// Exports the log, and waits until that export would let entries leave the nodes.
+fn export_for_trim(cluster: &Cluster, file: &str) {
+    auditor(cluster, &format!("export --out {file}"));
+    wait_for("a segment that can leave", LONG, || {
+        let plan = json(&mut audit(cluster, "operator", &format!("archive --check --in {file}")));
+        (plan.ok()?["removable_end"].as_u64()? > 0).then_some(())
+    });
+}
+
+#[track_caller]
+fn assert_untrimmed(cluster: &Cluster, id: &str) {
+    assert_eq!(auditor(cluster, "verify")["first"], 0);
+    assert!(segment(cluster, id, 1).exists());
+}
+
+#[test]
+#[ignore = "long: a further fault"]
+fn an_export_of_another_domain_lets_no_entry_leave() {
+    let [mut cluster, other] = [1, 1].map(Cluster::start);
+    reconfigure(&mut cluster, &["n1"], NO_RETENTION);
+    add_large_entries(&cluster, &create_key(&cluster), &["n1"], SEGMENT_ENTRIES);
+    export_for_trim(&cluster, "own.jsonl");
+    // The foreign export is long enough to cover the full segment.
+    encrypt_often(&other, &create_key(&other), &["n1"], SEGMENT_ENTRIES + 50, 16);
+    auditor(&other, "export --out foreign.jsonl");
+
+    // With the other domain's audit key, the command itself finds no fault in the file.
+    let mut foreign = audit(&cluster, "operator", "archive --yes --in");
+    foreign.arg(other.dir.path().join("foreign.jsonl"));
+    foreign.env("CONCLAVE_AUDIT_KEY", &other.env()["CONCLAVE_AUDIT_KEY"]);
+    assert_fails(foreign, 1, "the export is not from this domain");
+    assert_untrimmed(&cluster, "n1");
+}
+
+#[test]
+#[ignore = "long: a further fault"]
+fn an_export_of_the_history_before_a_restore_lets_no_entry_leave() {
+    let mut cluster = Cluster::start(1);
+    add_large_entries(&cluster, &create_key(&cluster), &["n1"], SEGMENT_ENTRIES);
+    let backups = cluster.dir.path().join("backups");
+    let made = create(cluster.cli(), &backups);
+    // The restore undoes this entry, so the two histories differ.
+    create_key(&cluster);
+    auditor(&cluster, "export --out lost.jsonl");
+    cluster.kill("n1");
+    cluster.add_spare_node("r1");
+    reconfigure(&mut cluster, &[], NO_RETENTION);
+    restore_into(&mut cluster, "r1", &backups, &made);
+    create(cluster.cli(), &backups);
+    export_for_trim(&cluster, "own.jsonl");
+
+    let lost = audit(&cluster, "operator", "archive --yes --in lost.jsonl");
+    assert_fails(lost, 1, "the export is from another history");
+    assert_untrimmed(&cluster, "r1");
+}
+
+#[test]
+#[ignore = "long: a further fault"]
+fn without_an_archive_or_an_export_a_retired_target_is_not_forgotten() {
+    let mut cluster = Cluster::start(1);
+    let config = cluster.node("n1").config.clone();
+    let without_target = fs::read_to_string(&config).unwrap();
+    let events = cluster.dir.path().join("events");
+    let settings = format!("[audit]\nfiles = [{{ name = 'disk', dir = {events:?} }}]");
+    reconfigure(&mut cluster, &["n1"], &settings);
+    wait_for("the target to acknowledge entries", LONG, || {
+        (auditor(&cluster, "status")["targets"][0]["acknowledged"].as_u64()? > 0).then_some(())
+    });
+    fs::write(&config, without_target).unwrap();
+    reconfigure(&mut cluster, &["n1"], NO_RETENTION);
+    add_large_entries(&cluster, &create_key(&cluster), &["n1"], SEGMENT_ENTRIES);
+
+    let forget = audit(&cluster, "operator", "archive --yes --forget-target disk");
+    assert_fails(forget, 1, "a target is forgotten only together with an export");
+    auditor(&cluster, "export --out own.jsonl");
+    assert_limited(&cluster, "own.jsonl", "the target disk is not in the leader's configuration");
+    assert_untrimmed(&cluster, "n1");
 }
