@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_input::{Input, InputError, Limit, decode_text};
+use conclave_kms::ciphertext::line::decode_base64_or_hex;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
@@ -88,11 +88,12 @@ pub(crate) fn binary_value(content: &[u8], fields: &[&str]) -> Vec<u8> {
 
 fn decode_printed(text: &str) -> Option<Vec<u8>> {
     let text: String = text.trim().trim_matches('"').split_whitespace().collect();
-    hex::decode(&text).or_else(|_| STANDARD.decode(&text)).ok().filter(|bytes| !bytes.is_empty())
+    decode_base64_or_hex(&text).filter(|bytes| !bytes.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD};
     use serde_json::json;
 
     use super::*;
@@ -129,6 +130,8 @@ mod tests {
             json!({ "CiphertextBlob": text, "Plaintext": "AAAA" }).to_string(),
             json!({ "ciphertext": text, "revision": null }).to_string(),
             hex::encode(&raw),
+            format!(" \\x{}\n", hex::encode(&raw)),
+            format!("0x{}", hex::encode_upper(&raw)),
         ] {
             assert_eq!(binary_value(printed.as_bytes(), &CIPHERTEXT_FIELDS), raw, "{printed}");
         }

@@ -42,7 +42,9 @@ pub(crate) struct ReEncryptArgs {
     ///
     /// A line is base64 or hex, or a JSON object with the field `ciphertext`. The pairs in the
     /// object's field `context` belong to both contexts. The output has the same lines with the new
-    /// ciphertexts. A line that fails is named and stays unchanged, and the exit code is not 0.
+    /// ciphertexts, each in its old form, so a column that a database has exported can be imported
+    /// again. A null stays as it is. A line that fails is named and stays unchanged, and the exit
+    /// code is not 0.
     #[arg(long)]
     lines: bool,
 }

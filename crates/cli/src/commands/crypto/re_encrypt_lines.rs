@@ -50,6 +50,7 @@ pub(super) async fn run(
         batch_len: BATCH_ITEMS_MAX,
         re_encrypted: 0,
         failed: 0,
+        nulls: 0,
         skipped: 0,
         outage: None,
     };
@@ -89,7 +90,7 @@ impl LineFailure {
     }
 }
 
-/// The new ciphertext of a line. `None` if the cluster was lost before.
+/// The new ciphertext of a line, which is empty for a null. `None` if the cluster was lost before.
 type LineResult = Option<Result<Vec<u8>, LineFailure>>;
 
 struct Job<'a> {
@@ -100,6 +101,8 @@ struct Job<'a> {
     batch_len: usize,
     re_encrypted: u64,
     failed: u64,
+    /// The rows without a value.
+    nulls: u64,
     /// The lines that were left after the outage.
     skipped: u64,
     /// The first line without a decision, and the reason.
@@ -144,8 +147,9 @@ impl Job<'_> {
         let mut waiting = VecDeque::new();
         for (index, line) in parsed.iter().enumerate() {
             let line = line.as_ref().map_err(LineFailure::of_input);
-            match line.and_then(|line| self.request_for(line)) {
-                Ok(request) => {
+            match line.and_then(|line| line.as_ref().map(|it| self.request_for(it)).transpose()) {
+                Ok(None) => results.push(Some(Ok(Vec::new()))),
+                Ok(Some(request)) => {
                     waiting.push_back((index, request));
                     results.push(None);
                 }
@@ -161,7 +165,8 @@ impl Job<'_> {
         for ((line, parsed), result) in chunk.iter().zip(parsed).zip(results) {
             output.extend(blank_lines(line.blank_lines_before));
             match (parsed, result) {
-                (Ok(parsed), Some(Ok(ciphertext))) => {
+                (Ok(None), _) => self.nulls += 1,
+                (Ok(Some(parsed)), Some(Ok(ciphertext))) => {
                     output.extend(parsed.with_ciphertext(&ciphertext).into_bytes());
                     continue;
                 }
@@ -271,10 +276,13 @@ impl Job<'_> {
     }
 
     fn report(self) -> Result<(), CliError> {
-        let Self { app, re_encrypted, failed, skipped, outage, .. } = self;
-        let counts = json!({ "re_encrypted": re_encrypted, "failed": failed, "skipped": skipped });
+        let Self { app, re_encrypted, failed, nulls, skipped, outage, .. } = self;
+        let counts = json!({
+            "re_encrypted": re_encrypted, "failed": failed, "skipped": skipped, "nulls": nulls,
+        });
         app.show(&counts, |_| Ok(()))?;
-        app.print_warning(&format!("{re_encrypted} re-encrypted, {failed} failed"));
+        let nulls = if nulls > 0 { format!(", {nulls} null") } else { String::new() };
+        app.print_warning(&format!("{re_encrypted} re-encrypted, {failed} failed{nulls}"));
         match outage {
             Some((line, reason)) => Err(CliError::Unreachable(format!(
                 "{skipped} ciphertexts, from line {line} on, are unchanged in the output, because the cluster stopped serving: {reason}. Repeating the command is safe"

@@ -189,7 +189,18 @@ fn lines_keep_their_places_and_wait_for_the_rate_limit() {
     let report = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
     let report: Vec<_> = report.map(Result::unwrap).collect();
     assert_eq!((&report[0]["line"], &report[1]["line"]), (&json!(6), &json!(8)));
-    assert_eq!(report[2..], [json!({ "re_encrypted": 4, "failed": 2, "skipped": 0 })]);
+    assert_eq!(report[2..], [json!({ "re_encrypted": 4, "failed": 2, "skipped": 0, "nulls": 0 })]);
+}
+
+#[test]
+fn null_rows_pass_through_and_are_counted() {
+    let world = appending_node(|_| Some(usize::MAX));
+    fs::write(world.path("in"), "\\N\n\\x01\n{\"ciphertext\":null}\n").unwrap();
+    let output = world.run(&["re-encrypt", "--lines", "--to", "k", "--in", "in"]);
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(0), "{stderr}");
+    assert!(stderr.contains("1 re-encrypted, 0 failed, 2 null"), "{stderr}");
+    assert_eq!(output.stdout, b"\\N\n\\x01ff\n{\"ciphertext\":null}\n");
 }
 
 #[test]

@@ -81,10 +81,11 @@ fn joined_calls() -> Vec<Vec<u8>> {
 /// A line with a new ciphertext must read back with that ciphertext and the old context.
 fn ciphertext_line(input: &[u8]) -> bool {
     let Ok(line) = CiphertextLine::parse(input) else { return false };
+    let Some(line) = line else { return true };
     let changed = line.with_ciphertext(&[0xff; 2]);
     let again = CiphertextLine::parse(changed.as_bytes());
     if changed.len() <= input.len() || again.is_ok() {
-        let again = again.expect("a changed line is valid");
+        let again = again.expect("a changed line is valid").expect("a changed line is no null");
         assert_eq!((again.ciphertext, again.context), (vec![0xff; 2], line.context));
     }
     true
@@ -92,5 +93,6 @@ fn ciphertext_line(input: &[u8]) -> bool {
 
 fn lines() -> Vec<Vec<u8>> {
     let object = r#"{"id": [1], "ciphertext": "wE5WAQ\/\/", "context": {"a": "b"}}"#;
-    ["wE5WAQ==\n", " c04e5601", object].map(Vec::from).into()
+    let wrapped = r#"{"ciphertext": "wE5W\nAQ==\n"}"#;
+    ["wE5WAQ==\n", " c04e5601", r"\\xC04E5601", r"\N", object, wrapped].map(Vec::from).into()
 }
