@@ -126,6 +126,10 @@ class Machines:
             mount --bind -o ro "$source" "$target"
         """, source=source, target=f"{self.root(OPERATOR)}{target}")
 
+    def network(self, name: str) -> pathlib.Path:
+        """The file of the machine's network namespace."""
+        return self.root("image") / "run/netns" / name
+
     def login_command(self, environment):
         """The command for an interactive shell of the unprivileged user on the operator's machine."""
         variables = {"HOME": HOME, "USER": USER, "PATH": PATH, "TERM": "dumb", "LANG": "C.UTF-8", **environment}
@@ -147,7 +151,7 @@ class Machines:
             mount --make-rshared /
             exec setpriv --bounding-set {DROPPED_CAPABILITIES} --inh-caps -all {shlex.join(command)}
         """
-        namespaces = ["nsenter", f"--net={self.root('image')}/run/netns/{name}", "unshare", "--mount", "--uts", "--ipc"]
+        namespaces = ["nsenter", f"--net={self.network(name)}", "unshare", "--mount", "--uts", "--ipc"]
         if not cgroup:
             return [*namespaces, "sh", "-ec", inside]
         return ["sh", "-ec", 'echo $$ > "$0/cgroup.procs"; exec "$@"', cgroup, *namespaces, "--cgroup", "--pid", "--fork", "sh", "-ec", inside]

@@ -37,6 +37,9 @@ services:
     environment:
       AWS_ENDPOINT_URL_KMS: http://127.0.0.1:4566
       AWS_ENDPOINT_URL_STS: http://127.0.0.1:4566
+      # Docker can pass a proxy into every container, and that proxy would get the plaintexts.
+      no_proxy: 127.0.0.1,localhost
+      NO_PROXY: 127.0.0.1,localhost
       AWS_REGION: us-east-1
       AWS_ACCESS_KEY_ID: test
       AWS_SECRET_ACCESS_KEY: test

@@ -24,4 +24,4 @@ pub mod transit;
 
 pub use cluster::{CallError, Cluster, EncodedCall, EncodedResult};
 pub use error::SetupError;
-pub use net::{ReservedPort, check_port, check_socket};
+pub use net::{ProxyVariables, ReservedPort, check_port, check_socket};

@@ -7,6 +7,7 @@ mod listening;
 #[cfg(windows)]
 mod no_socket_file;
 mod port;
+mod proxy_variables;
 #[cfg(unix)]
 mod socket_file;
 
@@ -18,3 +19,4 @@ pub(crate) use self::listener::Listener;
 pub use self::listener::check_socket;
 pub(crate) use self::listening::SocketReport;
 pub use self::port::{ReservedPort, check_port};
+pub use self::proxy_variables::ProxyVariables;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_transport::Resolver;
+use conclave_transport::{Resolver, is_loopback};
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Uri};
 use http_body_util::BodyExt;
@@ -41,6 +41,8 @@ const DRAINED_BYTES_PER_LIMIT: usize = 512 << 10;
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     client: reqwest::Client,
+    /// Ignores `http_proxy` and its relatives, which would carry local requests off the machine.
+    loopback_client: reqwest::Client,
     resolver: Resolver,
     allows_http: bool,
     stall_limit: Duration,
@@ -57,36 +59,26 @@ impl Transport {
             resolver = resolver.without_kept_addresses();
         }
         let resolver = resolver.scope();
-        // A redirect would take a session token to a host that no variable names.
-        let mut builder = reqwest::Client::builder()
-            .redirect(reqwest::redirect::Policy::none())
-            .http1_only()
-            .user_agent(&settings.user_agent)
-            .dns_resolver(resolver.clone())
-            .connect_timeout(settings.connect_limit);
-        // The kernel sees the acknowledgements, and so notices a dead link during an upload.
-        #[cfg(target_os = "linux")]
-        {
-            builder = builder.tcp_user_timeout(settings.stall_limit.max(Duration::from_secs(30)));
-        }
-        builder = if settings.accepts_any_certificate {
-            builder.tls_danger_accept_invalid_certs(true)
-        } else {
-            builder.tls_backend_preconfigured(tls_config(&settings.trust)?)
+        let tls = (!settings.accepts_any_certificate).then(|| tls_config(&settings.trust));
+        let tls = tls.transpose()?;
+        let builder = || client_builder(settings, &resolver, tls.clone());
+        let (remote, loopback) = match &settings.proxy {
+            Some(url) => {
+                // The URL may have a password.
+                let proxy = reqwest::Proxy::all(url).map_err(|_| {
+                    io::Error::other("AWS_PROXY_URL is not a URL; correct the variable")
+                })?;
+                let proxy = proxy.no_proxy(reqwest::NoProxy::from_string(&settings.proxy_excludes));
+                (builder().proxy(proxy.clone()), builder().proxy(proxy))
+            }
+            None => (builder(), builder().no_proxy()),
         };
-        if let Some(url) = &settings.proxy {
-            // The URL may have a password.
-            let proxy = reqwest::Proxy::all(url).map_err(|_| {
-                io::Error::other("AWS_PROXY_URL is not a URL; correct the variable")
-            })?;
-            builder = builder
-                .proxy(proxy.no_proxy(reqwest::NoProxy::from_string(&settings.proxy_excludes)));
-        }
-        let client = builder.build().map_err(|error| {
+        let unusable = |error: reqwest::Error| {
             io::Error::other(format!("{}; check the AWS_* variables", describe(&error)))
-        })?;
+        };
         Ok(Self {
-            client,
+            client: remote.build().map_err(unusable)?,
+            loopback_client: loopback.build().map_err(unusable)?,
             resolver,
             allows_http: settings.allows_http,
             stall_limit: settings.stall_limit,
@@ -173,8 +165,10 @@ impl Transport {
             head.headers.insert(CONTENT_LENGTH, body.len().into());
             counted_body(body, progress)
         };
-        let request = http::Request::from_parts(head, body).try_into().map_err(broken)?;
-        let response = self.hedging.execute(&self.client, request);
+        let request: reqwest::Request =
+            http::Request::from_parts(head, body).try_into().map_err(broken)?;
+        let client = if is_loopback(request.url()) { &self.loopback_client } else { &self.client };
+        let response = self.hedging.execute(client, request);
         let response = until_stall(response, sent, self.stall_limit).await;
         let mut response = response.ok_or_else(stalled)?.map_err(broken)?;
 
@@ -189,6 +183,28 @@ impl Transport {
             }
             received.body_mut().extend_from_slice(&chunk);
         }
+    }
+}
+
+/// Without `tls`, the client accepts any certificate.
+fn client_builder(
+    settings: &HttpSettings,
+    resolver: &Resolver,
+    tls: Option<rustls::ClientConfig>,
+) -> reqwest::ClientBuilder {
+    // A redirect would take a session token to a host that no variable names.
+    let builder = reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .http1_only()
+        .user_agent(&settings.user_agent)
+        .dns_resolver(resolver.clone())
+        .connect_timeout(settings.connect_limit);
+    // The kernel sees the acknowledgements, and so notices a dead link during an upload.
+    #[cfg(target_os = "linux")]
+    let builder = builder.tcp_user_timeout(settings.stall_limit.max(Duration::from_secs(30)));
+    match tls {
+        Some(config) => builder.tls_backend_preconfigured(config),
+        None => builder.tls_danger_accept_invalid_certs(true),
     }
 }
 

@@ -10,7 +10,7 @@ mod protocol;
 
 use std::time::Duration;
 
-use conclave_agent::SetupError;
+use conclave_agent::{ProxyVariables, SetupError};
 use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};
 use serde_json::json;
@@ -83,6 +83,7 @@ async fn start<'a>(
         let is_last_chance = endpoints.is_empty() && number == protocols.len();
         match protocol.open(allow_group, stop.clone()).await {
             Ok(server) => {
+                warn_of_proxy(protocol, &server.endpoint);
                 endpoints.push((protocol, server.endpoint));
                 servers.push(server.serving);
             }
@@ -122,8 +123,16 @@ async fn serve_later(
         server = opening => server,
         () = stop.clone() => return,
     };
+    warn_of_proxy(protocol, &server.endpoint);
     log(&format!("{prefix}listening on {}", server.endpoint));
     server.serving.await;
+}
+
+/// The agent cannot see the variables of its clients, but often shares a shell with them.
+fn warn_of_proxy(protocol: &Protocol, endpoint: &str) {
+    if let Some(warning) = ProxyVariables::from_environment().warning(endpoint) {
+        log(&format!("warning: {}{warning}", protocol.prefix(": ")));
+    }
 }
 
 // Blocking: every client needs these files, and a signal still ends the process without a handler.

@@ -7,8 +7,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use clap::Args;
-use conclave_agent::ReservedPort;
 use conclave_agent::aws::{self, ACCESS_KEY_ID, Entrance, LocalAccessKey};
+use conclave_agent::{ProxyVariables, ReservedPort};
 
 use super::shell::{Environment, file_error};
 use crate::agent::Domains;
@@ -18,6 +18,8 @@ use crate::files;
 pub(super) const CREDENTIALS_FILE: &str = "aws-credentials";
 /// The id and the secret that `dev` itself offers with `--dummy-credentials`.
 const DUMMY: &str = "test";
+/// The names under which clients reach the agent.
+const AGENT_HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
 /// These settings for real AWS would take precedence, or would travel with each request.
 const OUTER_VARIABLES: [&str; 5] = [
     "AWS_PROFILE",
@@ -80,6 +82,7 @@ impl DevAgent {
             ("AWS_REGION", region.to_owned()),
             ("AWS_DEFAULT_REGION", region.to_owned()),
         ]);
+        environment.set.extend(ProxyVariables::from_environment().exempt(&AGENT_HOSTS));
         Ok(key)
     }
 

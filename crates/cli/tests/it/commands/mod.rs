@@ -6,6 +6,7 @@ mod aws_clients;
 mod cli;
 mod client_examples;
 mod dev;
+mod http_proxy;
 mod inputs;
 mod key_pages;
 mod key_search;

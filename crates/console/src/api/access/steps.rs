@@ -13,6 +13,8 @@ use crate::command::quote;
 use crate::{domain::Domain, web::response::CallResult};
 
 const AGENT_ADDRESS: &str = "127.0.0.1:7480";
+/// Without this line, boto3 sends the plaintexts for the agent to `http_proxy`.
+const BYPASS_PROXY: &str = r#"export no_proxy="127.0.0.1,${no_proxy:-$NO_PROXY}" NO_PROXY="127.0.0.1,${NO_PROXY:-$no_proxy}""#;
 const CHANGE_FILE: &str = "trust.json";
 /// The lifetime of a certificate of the offline CA, unless the CA expires earlier.
 const CERTIFICATE_DAYS: i64 = 365;
@@ -103,6 +105,7 @@ impl ServiceSteps<'_> {
             lines: format!(
                 "unset AWS_ACCESS_KEY_ID AWS_PROFILE\n\
                  export AWS_ENDPOINT_URL_KMS=http://{AGENT_ADDRESS} AWS_ENDPOINT_URL_STS=http://{AGENT_ADDRESS}\n\
+                 {BYPASS_PROXY}\n\
                  export AWS_SHARED_CREDENTIALS_FILE=\"$PWD\"/{} AWS_CA_BUNDLE=\"$PWD\"/{}\n\
                  {}\n\
                  python3 -c {}",

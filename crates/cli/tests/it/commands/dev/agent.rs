@@ -192,6 +192,7 @@ fn exec_gets_the_aws_variables_and_no_outer_settings() {
     command.args(["dev", "--nodes", "1", "--domain", "us-east-1", "--agent", "0"]);
     command.args(["--dummy-credentials", "--exec", "conclave key list >/dev/null && env"]);
     command.env("AWS_PROFILE", "real").env("AWS_SESSION_TOKEN", "real");
+    command.env_remove("no_proxy").env("NO_PROXY", "intranet.test");
     let output = command.env("CONCLAVE_DOMAIN_ID", "0".repeat(32)).output().unwrap();
     let (stdout, stderr) = [output.stdout, output.stderr].map(String::from_utf8).into();
     let (stdout, stderr) = (stdout.unwrap(), stderr.unwrap());
@@ -201,6 +202,7 @@ fn exec_gets_the_aws_variables_and_no_outer_settings() {
     assert_eq!(env["AWS_ENDPOINT_URL_STS"], env["AWS_ENDPOINT_URL_KMS"]);
     assert_eq!([env["AWS_REGION"], env["AWS_DEFAULT_REGION"]], ["us-east-1"; 2]);
     assert_eq!([env["AWS_ACCESS_KEY_ID"], env["AWS_SECRET_ACCESS_KEY"]], ["test"; 2]);
+    assert_eq!([env["no_proxy"], env["NO_PROXY"]], ["127.0.0.1,localhost,intranet.test"; 2]);
     assert!(!env.contains_key("AWS_PROFILE") && !env.contains_key("AWS_SESSION_TOKEN"));
     assert_eq!(
         (env["CONCLAVE_DOMAIN"].len(), env["CONCLAVE_DOMAIN_ID"]),
