@@ -23,7 +23,7 @@ PACKAGES = {"/lib/systemd/systemd": "systemd", "/usr/sbin/sshd": "openssh-server
             "/bin/kill": "procps", "/bin/ip": "iproute2", "/usr/bin/make": "make", "/usr/bin/softhsm2-util": "softhsm2",
             "/usr/bin/pkcs11-tool": "opensc", "/usr/bin/prometheus": "prometheus", "/usr/bin/age": "age", "/usr/bin/curl": "curl", "/usr/bin/oathtool": "oathtool",
             "/usr/sbin/rsyslogd": "rsyslog", "/usr/share/doc/rsyslog-openssl": "rsyslog-openssl",
-            "/usr/bin/swtpm": "swtpm", "/usr/bin/tpm2_getcap": "tpm2-tools", "/usr/share/doc/libtpm2-pkcs11-1": "libtpm2-pkcs11-1",
+            "/usr/bin/bindfs": "bindfs", "/usr/bin/swtpm": "swtpm", "/usr/bin/tpm2_getcap": "tpm2-tools", "/usr/share/doc/libtpm2-pkcs11-1": "libtpm2-pkcs11-1",
             "/usr/bin/aws": "awscli", "/usr/lib/python3/dist-packages/boto3": "python3-boto3", "/usr/lib/python3/dist-packages/pytest": "python3-pytest"}
 # The machines share the kernel with the real machine, and must not change the kernel's clock, modules, log or devices.
 DROPPED_CAPABILITIES = "-sys_time,-sys_module,-sys_boot,-sys_rawio,-syslog,-audit_control,-audit_read,-mknod"

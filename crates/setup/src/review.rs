@@ -72,7 +72,7 @@ fn review_setting(key: &str, value: &Value, warnings: &mut Vec<String>) {
             }
             if key == "audit.archive_to" && text.starts_with('/') {
                 warnings.push(format!(
-                    "{key}: mount the same directory on every machine, let the node's user write to it, and add it to ReadWritePaths with `systemctl edit conclave`"
+                    "{key}: mount the same directory on every machine, let the node's user write to it, and add a local directory above the mount to ReadWritePaths with `systemctl edit conclave`; with the mount itself, no node starts while the file server hangs"
                 ));
             }
         }
@@ -200,7 +200,11 @@ mod tests {
             ("\"/backups", "\"s3://backups", "leaves the key journal off"),
             ("\"/backups", "\"backups", "give an absolute path"),
             ("backup.to", "audit.archive_to = 'audit'\nbackup.to", "give an absolute path"),
-            ("backup.to", "audit.archive_to = '/audit'\nbackup.to", "ReadWritePaths"),
+            (
+                "backup.to",
+                "audit.archive_to = '/audit'\nbackup.to",
+                "above the mount to ReadWritePaths",
+            ),
         ] {
             let warnings = review(&edited(from, to));
             assert!(matches!(&warnings[..], [only] if only.contains(expected)), "{warnings:?}");
