@@ -19,7 +19,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: .ci/run
