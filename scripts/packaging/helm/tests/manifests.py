@@ -100,6 +100,9 @@ def check_archive():
         ({"storage": {"size": "3000M"}}, {"local_gib": 0.39}),
         ({"storage": {"size": "1Ti"}}, {"local_gib": 50}),
         ({"audit": {"localGib": 9}}, {"local_gib": 9}),
+        # `--set` passes a fraction as a string.
+        ({"audit": {"localGib": "0.5"}}, {"local_gib": 0.5}),
+        ({"audit": {"localGib": "0.01"}}, {"local_gib": 0.01}),
         ({"audit": {"localGib": 99}, "storage": {"grownTo": "200Gi"}}, {"local_gib": 99}),
         ({"audit": {"archiveTo": "/audit/eu"}, "extraVolumeMounts": [mount]}, {"archive_to": "/audit/eu"}),
         ({"nodes": {"n1": {"extraConfig": "[audit] # n1\nretention_days_min = 1"}}}, {"retention_days_min": 1}),
@@ -111,7 +114,10 @@ def check_archive():
         assert audit_section(ARCHIVE, values) == default | differences, values
     for values, message in [
         ({"audit": {"localGib": 9.01}}, "fits at most 9;"),
+        ({"audit": {"localGib": "9.01"}}, "fits at most 9;"),
         ({"audit": {"localGib": 0}}, "localGib"),
+        ({"audit": {"localGib": "0.009"}}, "localGib"),
+        ({"audit": {"localGib": "8Gi"}}, "localGib"),
         ({"audit": {"archiveTo": "", "localGib": 1}}, "needs audit.archiveTo"),
         ({"audit": {"archiveTo": "audit"}}, "archiveTo"),
         ({"audit": {"archiveTo": "/var/lib/conclave/audit"}}, "no writable volume"),
