@@ -8,7 +8,8 @@
 //! files exist and have their space, and the old files are known to allow a rename.
 //!
 //! On Unix, the lock is on the key file itself, which other users cannot open. The key is renamed
-//! last, so a renewer that locks the new key file finds a finished renewal.
+//! last, so a renewer that locks the new key file finds a finished renewal. On Windows and NFS, the
+//! lock is on a separate file, `KEY.lock`.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Seek, SeekFrom, Write};
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_pki::{MaterialError, PrivateKeyPem, TlsFiles, read_private};
 use conclave_platform::files::{create_new, resolve_path, sync_name};
-use conclave_platform::locks::{is_lock_current, open_lock_file, try_lock_file};
+use conclave_platform::locks::{PathLock, open_lock_file, try_lock_path};
 use conclave_platform::parent_dir;
 use conclave_platform::permissions::{copy_access, is_immutable};
 
@@ -34,7 +35,7 @@ pub(super) struct LockedFiles {
     /// Without symbolic links, so that a rename replaces the target of a link.
     paths: TlsFiles,
     pub(super) present: UsablePair,
-    _lock: File,
+    _lock: PathLock,
 }
 
 impl LockedFiles {
@@ -48,14 +49,11 @@ impl LockedFiles {
             key: resolve(&files.key)?,
         };
         let lock = open_lock_file(&paths.key).map_err(failed("read", &paths.key))?;
-        match try_lock_file(&lock) {
-            Ok(()) => {}
+        let lock = match try_lock_path(lock, &paths.key) {
+            Ok(lock) => lock,
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) => return Err(failed("lock", &paths.key)(error)),
-        }
-        if !is_lock_current(&lock, &paths.key) {
-            return Ok(None);
-        }
+        };
         if matches!(load_pair(&paths), Err(MaterialError::KeyMismatch))
             && load_with_staged_key(&paths).is_ok()
         {

@@ -19,6 +19,12 @@ use crate::access::Visibility;
 /// the byte lies beyond the end of any file.
 const OFFSET_HIGH: u32 = 1 << 30;
 
+/// The lock of [`try_lock_path`]. A drop releases it.
+#[derive(Debug)]
+pub struct PathLock {
+    _file: File,
+}
+
 /// Opens the file whose lock stands for the file or directory `path`. That is a separate file,
 /// because Windows locks no directory, and may refuse to replace an open file.
 pub fn open_lock_file(path: &Path) -> io::Result<File> {
@@ -44,7 +50,9 @@ pub fn try_lock_file(file: &File) -> Result<(), TryLockError> {
     }
 }
 
-/// Always true, because a rename of `path` leaves its lock file alone.
-pub fn is_lock_current(_: &File, _: &Path) -> bool {
-    true
+/// Locks a file exclusively, through its `file` of [`open_lock_file`]. A rename of the file leaves
+/// the lock in place.
+pub fn try_lock_path(file: File, _: &Path) -> Result<PathLock, TryLockError> {
+    try_lock_file(&file)?;
+    Ok(PathLock { _file: file })
 }

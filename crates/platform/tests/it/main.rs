@@ -9,7 +9,7 @@ use std::path::Path;
 use conclave_platform::files::{
     FileId, create_new, create_private_dirs, is_special, open_private_log, sync_content, sync_name,
 };
-use conclave_platform::locks::{is_lock_current, open_lock_file, try_lock_file};
+use conclave_platform::locks::{open_lock_file, try_lock_file, try_lock_path};
 use conclave_platform::permissions::{copy_access, read_access, require_creatable};
 use conclave_platform::{FileAccess, Shell, Visibility};
 
@@ -88,7 +88,6 @@ fn a_lock_excludes_a_second_lock_until_it_is_closed() {
         assert!(matches!(try_lock_file(&second), Err(TryLockError::WouldBlock)));
         drop(first);
         try_lock_file(&second).unwrap();
-        assert!(is_lock_current(&second, path));
     }
 }
 
@@ -98,12 +97,41 @@ fn a_locked_file_can_be_replaced_and_then_has_one_current_lock() {
     let [key, new] = ["key", "new"].map(|name| dir.path().join(name));
     fs::write(&key, "old").unwrap();
     fs::write(&new, "new").unwrap();
-    let lock = open_lock_file(&key).unwrap();
-    try_lock_file(&lock).unwrap();
+    let [first, late] = [(); 2].map(|()| open_lock_file(&key).unwrap());
+    let lock = try_lock_path(first, &key).unwrap();
     assert_eq!(fs::read(&key).unwrap(), b"old");
     fs::rename(&new, &key).unwrap();
-    let is_free = try_lock_file(&open_lock_file(&key).unwrap()).is_ok();
-    assert_ne!(is_lock_current(&lock, &key), is_free);
+    drop(lock);
+    let _lock = try_lock_path(open_lock_file(&key).unwrap(), &key).unwrap();
+    assert!(matches!(try_lock_path(late, &key), Err(TryLockError::WouldBlock)));
+    assert_eq!(key.with_extension("lock").exists(), cfg!(windows));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_file_that_refuses_an_exclusive_lock_is_locked_through_a_separate_file() {
+    use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("client.key");
+    fs::write(&key, "old").unwrap();
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o400)).unwrap();
+    // With `O_PATH`, the lock fails with the same error as on NFS.
+    let lock_on_nfs = || {
+        let file = File::options().read(true).custom_flags(libc::O_PATH).open(&key).unwrap();
+        try_lock_path(file, &key)
+    };
+    let lock_directly = || try_lock_path(File::open(&key).unwrap(), &key);
+
+    let lock = lock_on_nfs().unwrap();
+    assert_eq!(access_of(&dir.path().join("client.key.lock")), PRIVATE);
+    assert!(matches!(lock_on_nfs(), Err(TryLockError::WouldBlock)));
+    assert!(matches!(lock_directly(), Err(TryLockError::WouldBlock)));
+    drop(lock);
+    let lock = lock_directly().unwrap();
+    assert!(matches!(lock_on_nfs(), Err(TryLockError::WouldBlock)));
+    drop(lock);
+    lock_on_nfs().unwrap();
 }
 
 #[test]
