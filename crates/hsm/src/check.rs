@@ -15,6 +15,8 @@ use crate::wrapping::WrapMechanism;
 
 /// Nodes have a hexadecimal domain id in place of `check`, so the labels never collide.
 const LABEL_PREFIX: &str = "conclave/check/";
+/// The length of a node's longest label, because some tokens refuse or shorten long labels.
+const LABEL_LEN: usize = 83;
 const AAD: &[u8] = b"conclave/check";
 
 /// The result of [`check_token`].
@@ -58,16 +60,33 @@ impl Checker<'_> {
         if let Some(wrapped) = &wrapped {
             self.try_unwrap(&label, &share, wrapped).await;
         }
+        if let Some((_, Some(HsmError::LabelLost { leftover_id, .. }))) = self.report.steps.last() {
+            // A destruction by label would find nothing, and so would seem to succeed.
+            self.report.leftover_key = leftover_id.is_some().then_some(label);
+            return;
+        }
         // A failed wrap may have generated the key too.
         let destroy = async |hsm: &Hsm| {
             let is_listed = hsm.list(LABEL_PREFIX.to_owned()).await.map(|all| all.contains(&label));
             let existed = hsm.destroy(label.clone()).await?;
-            let is_found = is_listed? || !existed || wrapped.is_none();
-            require(is_found, "C_FindObjects", "a search by key type misses the key")
+            let is_listed = is_listed?;
+            if wrapped.is_none() {
+                return Ok(());
+            }
+            require(existed, "C_FindObjects", "a search by label misses the key")?;
+            require(is_listed, "C_FindObjects", "a search by key type misses the key")
         };
-        let confirm = async |hsm: &Hsm| match hsm.destroy(label.clone()).await? {
-            true => Err(HsmError::NotDestroyed { label: label.clone() }),
-            false => Ok(()),
+        let confirm = async |hsm: &Hsm| {
+            let not_destroyed = HsmError::NotDestroyed { label: label.clone() };
+            if hsm.destroy(label.clone()).await? {
+                return Err(not_destroyed);
+            }
+            let Some(wrapped) = &wrapped else { return Ok(()) };
+            match hsm.unwrap(label.clone(), AAD.to_vec(), wrapped.clone()).await {
+                Err(HsmError::KeyAbsent { .. }) => Ok(()),
+                Err(error) => Err(error),
+                Ok(_) => Err(not_destroyed),
+            }
         };
         let is_gone = self.run_step("destroy", destroy).await.is_some()
             && self.run_step("stay-destroyed", confirm).await.is_some();
@@ -121,7 +140,7 @@ fn random_label() -> KeyLabel {
     let mut random = [0; 8];
     SystemEntropy.fill(&mut random);
     let label = format!("{LABEL_PREFIX}{:016x}", u64::from_be_bytes(random));
-    label.parse().expect("the prefix and 16 digits are a valid label")
+    format!("{label:0<LABEL_LEN$}").parse().expect("the prefix and the digits are a valid label")
 }
 
 fn require(holds: bool, function: &'static str, reason: &'static str) -> Result<(), HsmError> {

@@ -73,6 +73,11 @@ pub enum HsmError {
         "the token still lists the key {label} after destroying it; remove the key with the vendor's tool"
     )]
     NotDestroyed { label: KeyLabel },
+    /// `leftover_id` is the hexadecimal `CKA_ID` of the new key, if its removal has failed.
+    #[error(
+        "the token does not find the new key {label} by its label, so a node could never destroy the key; {}choose an HSM from docs/reference/hsms.md", leftover_id.as_ref().map(|id| format!("remove the key with the CKA_ID {id}, and ")).unwrap_or_default()
+    )]
+    LabelLost { label: KeyLabel, leftover_id: Option<String> },
     #[error(
         "the share wrapped with the key {label} is damaged or belongs to another node; check the disk, then replace the node with `conclave node replace`"
     )]
@@ -140,6 +145,7 @@ impl HsmError {
             | Self::KeyAbsent { .. }
             | Self::KeyUnsuitable { .. }
             | Self::NotDestroyed { .. }
+            | Self::LabelLost { .. }
             | Self::NotAuthentic { .. }
             | Self::Malformed { .. }
             | Self::TooLong { .. }

@@ -167,8 +167,8 @@ fn serve(
             }
             Err(error) => error,
         };
-        // A removed token looks like a missing key. The probe tells the two apart.
-        if matches!(error, HsmError::KeyAbsent { .. })
+        // A removed token or a lost login looks like a missing key. The probe tells them apart.
+        if matches!(error, HsmError::KeyAbsent { .. } | HsmError::LabelLost { .. })
             && let Err(gone) = session.probe()
         {
             error = gone;

@@ -153,45 +153,70 @@ impl Keys<'_> {
             Attribute::Unwrap(false),
         ];
         template.extend_from_slice(&names);
-        let handle = match mechanism {
+        let (public, handle) = match mechanism {
             WrapMechanism::AesGcm => {
                 template.extend([
                     Attribute::ValueLen(KEY_LEN),
                     Attribute::Encrypt(true),
                     Attribute::Wrap(false),
                 ]);
-                self.clock.call(|| self.session.generate_key(&Mechanism::AesKeyGen, &template))?
+                let generate = || self.session.generate_key(&Mechanism::AesKeyGen, &template);
+                (None, self.clock.call(generate)?)
             }
             WrapMechanism::RsaOaep => {
                 template.push(Attribute::Sign(true));
-                self.generate_pair(&names, &template)?
+                let (public, private) = self.generate_pair(&names, &template)?;
+                (Some(public), private)
             }
         };
-        let unsuitable = match self.validate(mechanism, label, handle) {
-            Ok(found) if found.id == KeyId(id) => return Ok(found),
-            Ok(_) => HsmError::KeyUnsuitable {
-                label: label.clone(),
-                cause: "the token assigned a different CKA_ID",
-            },
-            Err(error) => error,
+        let mut refusal = match self.validate_new(mechanism, label, KeyId(id), handle) {
+            Err(error @ (HsmError::KeyUnsuitable { .. } | HsmError::LabelLost { .. })) => error,
+            other => return other,
         };
-        if matches!(unsuitable, HsmError::KeyUnsuitable { .. }) {
-            // A later call must not find the unfit key. If the removal fails, later calls refuse
-            // the key.
-            let _ = self.clock.call(|| self.session.destroy_object(handle));
-            if mechanism == WrapMechanism::RsaOaep {
-                let _ = self.destroy(label); // The public key.
+        // The unfit key goes by its handles, because a search may miss it. If the removal fails,
+        // later calls refuse the key.
+        let removed = self.clock.call(|| self.session.destroy_object(handle));
+        if let Some(public) = public {
+            let _ = self.clock.call(|| self.session.destroy_object(public));
+        }
+        if let HsmError::LabelLost { leftover_id, .. } = &mut refusal {
+            let remains = || self.find(class_of(mechanism), &[Attribute::Id(id.to_vec())]);
+            if removed.is_err() || !remains().is_ok_and(|handles| handles.is_empty()) {
+                *leftover_id = Some(format!("{:032x}", u128::from_be_bytes(id)));
             }
         }
-        Err(unsuitable)
+        Err(refusal)
     }
 
-    /// Generates an RSA key pair, and returns the private key.
+    /// Validates a generated key, and proves that `list` and `destroy` can find it by its label.
+    /// Some tokens, such as NetHSM, drop the label of a key that has a `CKA_ID`.
+    fn validate_new(
+        &self,
+        mechanism: WrapMechanism,
+        label: &KeyLabel,
+        id: KeyId,
+        handle: ObjectHandle,
+    ) -> Result<TokenKey, HsmError> {
+        let key = self.validate(mechanism, label, handle)?;
+        let template = [label_attribute(label)];
+        let wanted = [AttributeType::Label];
+        let stored = self.clock.call(|| self.session.get_attributes(handle, &wanted))?;
+        if stored != template || self.find(class_of(mechanism), &template)?.is_empty() {
+            return Err(HsmError::LabelLost { label: label.clone(), leftover_id: None });
+        }
+        if key.id != id {
+            let cause = "the token assigned a different CKA_ID";
+            return Err(HsmError::KeyUnsuitable { label: label.clone(), cause });
+        }
+        Ok(key)
+    }
+
+    /// Generates an RSA key pair, and returns the public and the private key.
     fn generate_pair(
         &self,
         names: &[Attribute],
         private: &[Attribute],
-    ) -> Result<ObjectHandle, HsmError> {
+    ) -> Result<(ObjectHandle, ObjectHandle), HsmError> {
         let mut public = vec![
             Attribute::Class(ObjectClass::PUBLIC_KEY),
             Attribute::KeyType(KeyType::RSA),
@@ -205,8 +230,7 @@ impl Keys<'_> {
         public.extend_from_slice(names);
         let generate =
             || self.session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, private);
-        let (_public, private) = self.clock.call_slow(generate)?;
-        Ok(private)
+        self.clock.call_slow(generate)
     }
 
     /// Reads the attributes of a key, and refuses a key that is unsafe to use.

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
+mod check;
 mod faults;
 mod keys;
 mod pin;

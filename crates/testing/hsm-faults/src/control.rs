@@ -23,6 +23,8 @@ pub struct Faults {
     pub iv_by_token: bool,
     /// Lets `C_FindObjects` return at most one object.
     pub short_pages: bool,
+    /// Lets a search by label find nothing, unless the search also has a `CKA_ID`.
+    pub ignores_labels: bool,
     /// The `CKM_…` codes that `C_GetMechanismList` leaves out.
     pub hidden_mechanisms: Vec<u64>,
 }
@@ -57,7 +59,7 @@ impl Control {
         let text = format!(
             "write = {}\nfunctions = {}\ndelay_ms = {}\nfail_always = {}\nfail_once = {}\nhang = {}\n\
              token_flags = {:#x}\niv_by_token = {}\nlog_out_once = {}\nshort_pages = {}\n\
-             hidden_mechanisms = {}\n",
+             ignores_labels = {}\nhidden_mechanisms = {}\n",
             self.version.get(),
             faults.functions.join(","),
             faults.delay_ms,
@@ -68,6 +70,7 @@ impl Control {
             faults.iv_by_token,
             faults.log_out_once,
             faults.short_pages,
+            faults.ignores_labels,
             faults.hidden_mechanisms.iter().map(u64::to_string).collect::<Vec<_>>().join(","),
         );
         let temporary = self.path.with_extension("new");
@@ -114,6 +117,7 @@ pub(crate) fn read(path: &Path) -> (u64, Faults) {
             "iv_by_token" => faults.iv_by_token = value == "true",
             "log_out_once" => faults.log_out_once = value == "true",
             "short_pages" => faults.short_pages = value == "true",
+            "ignores_labels" => faults.ignores_labels = value == "true",
             "hidden_mechanisms" => {
                 faults.hidden_mechanisms =
                     value.split(',').filter_map(|code| code.parse().ok()).collect();

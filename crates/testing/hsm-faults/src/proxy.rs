@@ -127,6 +127,7 @@ forwarded! {
 }
 
 /// Ends the login if `log_out_once` is set. The search then hides all private objects.
+/// Misses the keys with a label if `ignores_labels` is set.
 unsafe extern "C" fn C_FindObjectsInit(
     session: CK_SESSION_HANDLE,
     template: CK_ATTRIBUTE_PTR,
@@ -142,6 +143,17 @@ unsafe extern "C" fn C_FindObjectsInit(
     if faults.log_out_once && FAILED_VERSION.swap(version, Ordering::SeqCst) != version {
         // SAFETY: the call takes only the caller's handle.
         unsafe { log_out(session) };
+    }
+    if faults.ignores_labels && !template.is_null() {
+        // SAFETY: `template` is not null, so it points to `count` attributes.
+        let given = unsafe { std::slice::from_raw_parts(template, count as usize) };
+        let find = |kind: CK_ATTRIBUTE_TYPE| given.iter().find(|it| it.type_ == kind);
+        if let (Some(label), None) = (find(CKA_LABEL), find(CKA_ID)) {
+            // No key has its label as its id.
+            let mut by_id = CK_ATTRIBUTE { type_: CKA_ID, ..*label };
+            // SAFETY: `by_id` is one attribute, which points to the caller's value.
+            return unsafe { function(session, &raw mut by_id, 1) };
+        }
     }
     // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { function(session, template, count) }
