@@ -21,6 +21,8 @@ pub struct AliasHistory {
     by_key: BTreeSet<(String, Alias)>,
     /// By key and alias: the time by which the key had lost the alias.
     former: BTreeMap<String, BTreeMap<Alias, u64>>,
+    /// The pairs of `former`, sorted by alias.
+    former_by_alias: BTreeSet<(Alias, String)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,8 +108,9 @@ impl AliasHistory {
     pub fn former_keys_of(&self, account: Option<&str>, alias: &str) -> Vec<FormerKey<'_>> {
         let alias = Alias::new(account, alias);
         let mut keys = Vec::new();
-        for (key_id, aliases) in &self.former {
-            keys.extend(aliases.get(&alias).map(|&until_ms| FormerKey { until_ms, key_id }));
+        let pairs = self.former_by_alias.range((alias.clone(), String::new())..);
+        for (_, key_id) in pairs.take_while(|(other, _)| *other == alias) {
+            keys.push(FormerKey { until_ms: self.former[key_id][&alias], key_id });
         }
         keys.sort_unstable();
         keys
@@ -140,11 +143,13 @@ impl AliasHistory {
             if Some(key) != target {
                 let aliases = self.former.entry(key.to_owned()).or_default();
                 aliases.insert(alias.clone(), entry.time_ms);
+                self.former_by_alias.insert((alias.clone(), key.to_owned()));
             }
         }
         if let Some(target) = target {
             if let Some(aliases) = self.former.get_mut(target) {
                 aliases.remove(&alias);
+                self.former_by_alias.remove(&(alias.clone(), target.to_owned()));
             }
             self.by_key.insert((target.to_owned(), alias.clone()));
             self.present.insert(alias, target.to_owned());

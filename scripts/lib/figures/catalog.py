@@ -73,7 +73,7 @@ TABLES = {
 }
 # These parts fail beyond their limits, and the page states only those.
 WITHOUT_TABLE = [
-    *(f"measure/{name}" for name in ("audit-history", "audit-search", "accounts", "console", "kmip-pages")),
+    *(f"measure/{name}" for name in ("audit-history", "audit-search", "accounts", "console", "kmip-pages", "plan")),
     "soak/links",
     "soak/churn",
 ]

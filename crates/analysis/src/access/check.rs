@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{
     across::warnings_before_write,
     manifest::{InvalidPlan, Manifest},
-    model::{Kinds, Model},
+    model::{Keys, Kinds, Model},
     plan::Plan,
 };
 use crate::account::CallerAccount;
@@ -107,7 +107,7 @@ pub fn try_plan(
         settings: Arc::default(),
         roles: BTreeMap::new(),
         principals: BTreeMap::new(),
-        keys: BTreeMap::new(),
+        keys: Keys::default(),
         open_tokens: None,
     };
     Plan::new(&empty, &manifest, false).map(drop)

@@ -24,7 +24,7 @@ pub use across::warnings_before_write;
 pub use check::{CheckedPolicy, check_policy, kind_label, try_plan};
 pub use history::{KEY_POLICY_NAME, PolicyHistory, PolicyVersion};
 pub use manifest::{DeclaredRule, InvalidPlan, KeyTable, Manifest, PrincipalTable, StoredRules};
-pub use model::{Check, Decision, Key, Kinds, Model, OpenToken};
+pub use model::{Check, Decision, Key, Keys, Kinds, Model, OpenToken};
 pub use plan::trusts::find_trust_rule;
 pub use plan::{Plan, residency::PlannedRules};
 pub use replay::{Replay, ReplayJson, ReplayReport};

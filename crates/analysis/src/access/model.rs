@@ -3,7 +3,8 @@
 #![expect(missing_docs, reason = "the other names are self-explanatory")]
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap, btree_map},
+    ops::Deref,
     sync::{Arc, LazyLock},
 };
 
@@ -49,8 +50,7 @@ pub struct Model {
     /// By role, built-in roles included. A role without trusts is absent.
     pub trusts: BTreeMap<String, Vec<TrustInfo>>,
     pub principals: BTreeMap<String, PrincipalInfo>,
-    /// By ARN.
-    pub keys: BTreeMap<String, Key>,
+    pub keys: Keys,
     /// `None` unless the command has read the tokens.
     pub open_tokens: Option<Vec<OpenToken>>,
 }
@@ -122,6 +122,70 @@ impl Key {
             age_days: time_ms.saturating_sub(metadata.creation_date_ms) / DAY_MS,
             days_since_use,
         }
+    }
+}
+
+/// The keys of a [`Model`], readable as a map by ARN. An index finds a key by its other names,
+/// because a plan looks up each of up to 100,000 keys several times.
+#[derive(Clone, Default)]
+pub struct Keys {
+    by_arn: BTreeMap<String, Key>,
+    /// The ARN for each id and alias. An alias that moves during the loading names the later key.
+    arns: HashMap<String, String>,
+}
+
+impl Keys {
+    /// Adds or replaces a key.
+    pub fn insert(&mut self, arn: String, key: Key) {
+        if let Some(old) = self.by_arn.remove(&arn) {
+            for alias in &old.metadata.aliases {
+                self.remove_alias(&arn, alias);
+            }
+        }
+        // A planned key has no id yet.
+        let id = Some(&key.metadata.key_id).filter(|id| !id.is_empty());
+        for name in id.into_iter().chain(&key.metadata.aliases) {
+            self.arns.insert(name.clone(), arn.clone());
+        }
+        self.by_arn.insert(arn, key);
+    }
+
+    /// For changes other than those of the aliases, which the index must follow.
+    pub(super) fn get_mut(&mut self, arn: &str) -> Option<&mut Key> {
+        self.by_arn.get_mut(arn)
+    }
+
+    pub(super) fn add_alias(&mut self, arn: &str, alias: &str) {
+        if let Some(key) = self.by_arn.get_mut(arn) {
+            key.metadata.aliases.push(alias.to_owned());
+            self.arns.insert(alias.to_owned(), arn.to_owned());
+        }
+    }
+
+    pub(super) fn remove_alias(&mut self, arn: &str, alias: &str) {
+        if let Some(key) = self.by_arn.get_mut(arn) {
+            key.metadata.aliases.retain(|name| name != alias);
+        }
+        if self.arns.get(alias).is_some_and(|target| target == arn) {
+            self.arns.remove(alias);
+        }
+    }
+}
+
+impl Deref for Keys {
+    type Target = BTreeMap<String, Key>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by_arn
+    }
+}
+
+impl<'a> IntoIterator for &'a Keys {
+    type Item = (&'a String, &'a Key);
+    type IntoIter = btree_map::Iter<'a, String, Key>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.by_arn.iter()
     }
 }
 
@@ -237,12 +301,8 @@ impl Model {
 
     /// Finds a loaded key by ARN, id or alias.
     pub fn key(&self, name: &str) -> Option<&Key> {
-        self.keys.values().find(|Key { metadata, .. }| {
-            [&metadata.arn, &metadata.key_id]
-                .into_iter()
-                .chain(&metadata.aliases)
-                .any(|it| it == name)
-        })
+        let arn = self.keys.arns.get(name).map_or(name, String::as_str);
+        self.keys.get(arn)
     }
 
     fn decide(&self, check: &Check<'_>, explains: bool) -> Decision {

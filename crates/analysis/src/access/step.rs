@@ -70,12 +70,12 @@ impl Call {
     pub fn with_real_keys(mut self, new_arns: &BTreeMap<&String, String>) -> Self {
         let id = |arn: &str| arn.rsplit('/').next().unwrap_or_default().to_owned();
         if let Self::PutResidencyRules(request) = &mut self {
+            let real_ids: BTreeMap<String, String> =
+                new_arns.iter().map(|(made_up, real)| (id(made_up), id(real))).collect();
             let rules = request.residency.iter_mut().flat_map(|residency| &mut residency.rules);
             for key in rules.flat_map(|rule| &mut rule.keys) {
-                if let Some((_, real)) =
-                    new_arns.iter().find(|(made_up, _)| id(made_up) == key.key_id)
-                {
-                    key.key_id = id(real);
+                if let Some(real) = real_ids.get(&key.key_id) {
+                    key.key_id.clone_from(real);
                 }
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::html::ROWS_MAX;
-use crate::access::Key;
+use crate::access::{Key, Keys};
 use crate::unused::gives_rights;
 
 /// The first keys by name, whose rights the report shows, and all that matter for unused rights.
@@ -30,9 +30,12 @@ impl KeySelection {
         }
     }
 
-    /// The selected keys, by ARN.
-    pub fn finish(mut self) -> BTreeMap<String, Key> {
-        self.others.extend(self.first.into_values().map(|key| (key.metadata.arn.clone(), key)));
-        self.others
+    /// The selected keys.
+    pub fn finish(self) -> Keys {
+        let mut keys = Keys::default();
+        for key in self.others.into_values().chain(self.first.into_values()) {
+            keys.insert(key.metadata.arn.clone(), key);
+        }
+        keys
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use conclave_analysis::access::{Key, Kinds, Model};
+use conclave_analysis::access::{Key, Keys, Kinds, Model};
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::usage::Usage;
 use conclave_api::{KeyService, error::RequestError};
@@ -211,7 +211,7 @@ pub(crate) fn read_model_as(domain: &TestDomain, auditor: &str, account: CallerA
             .collect(),
         trusts: trusted.map(|it| (it.name.clone(), it.trusts.clone())).collect(),
         principals: listed.principals.into_iter().map(|it| (it.name.clone(), it)).collect(),
-        keys: [].into(),
+        keys: Keys::default(),
         open_tokens: Some(Vec::new()),
     }
 }

@@ -12,6 +12,7 @@ mod folder_check;
 mod history;
 mod month;
 mod one_call;
+mod plan;
 mod remedies;
 mod report;
 mod rights;

@@ -350,5 +350,6 @@ fn a_selection_keeps_the_first_keys_by_name_and_those_with_grants() {
         };
         selection.add(&name, key);
     }
-    assert_eq!(Vec::from_iter(selection.finish().into_keys().skip(1_999)), ["1999", "2005"]);
+    let selected = selection.finish();
+    assert_eq!(Vec::from_iter(selected.keys().map(String::as_str).skip(1_999)), ["1999", "2005"]);
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use conclave_analysis::access::{
-    DeclaredRule, Key, Kinds, Manifest, Model, OpenToken, StoredRules,
+    DeclaredRule, Key, Keys, Kinds, Manifest, Model, OpenToken, StoredRules,
 };
 use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
@@ -49,7 +49,7 @@ pub async fn load(
         roles: BTreeMap::new(),
         trusts: [].into(),
         principals: [(caller.name.clone(), caller)].into(),
-        keys: BTreeMap::new(),
+        keys: Keys::default(),
         open_tokens: None,
     };
     if let Some(roles) = read(&model, required.roles, "ListRoles", all_roles(client)).await? {

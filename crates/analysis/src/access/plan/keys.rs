@@ -187,10 +187,10 @@ impl Plan {
             Some(old) => {
                 let call = Call::UpdateAlias(v1::UpdateAliasRequest { alias_name, target_key_id });
                 self.push(subject, arn, call, &format!("{alias} of {old}"), alias)?;
-                self.key_mut(&old).metadata.aliases.retain(|name| name != alias);
+                self.model.keys.remove_alias(&old, alias);
             }
         }
-        self.key_mut(arn).metadata.aliases.push(alias.to_owned());
+        self.model.keys.add_alias(arn, alias);
         Ok(())
     }
 
@@ -240,7 +240,7 @@ impl Plan {
             for alias in key.aliases.iter().filter(|alias| !listed.contains(alias)) {
                 let call = Call::DeleteAlias(v1::DeleteAliasRequest { alias_name: alias.clone() });
                 self.push(&format!("key {name}"), &key.arn, call, alias, "")?;
-                self.key_mut(&key.arn).metadata.aliases.retain(|name| name != alias);
+                self.model.keys.remove_alias(&key.arn, alias);
             }
         }
         Ok(())

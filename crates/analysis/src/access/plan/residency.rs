@@ -229,7 +229,8 @@ impl Plan {
             v1::PutResidencyRulesRequest { residency: Some(residency), approvals: Vec::new() };
         self.push("residency", "*", Call::PutResidencyRules(request), "", "")?;
         let mut diff = change.to_string();
-        for id in new_keys {
+        let listed = change.next.iter().flat_map(Rule::listed_keys).map(|(id, _)| id);
+        for id in listed.filter(|id| new_keys.contains(id)) {
             diff = diff.replace(&id.to_string(), "(new)");
         }
         self.steps.last_mut().expect("just pushed").1.diff = diff;

@@ -218,7 +218,9 @@ async fn find_key(client: &Client, model: &mut Model, name: &str) -> Result<Stri
     }
     let key = load_key(client, name).await?;
     let arn = key.metadata.arn.clone();
-    model.keys.entry(arn.clone()).or_insert(key);
+    if !model.keys.contains_key(&arn) {
+        model.keys.insert(arn.clone(), key);
+    }
     Ok(arn)
 }
 
