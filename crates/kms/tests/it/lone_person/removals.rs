@@ -202,6 +202,18 @@ fn disabling_a_disabled_key_ends_the_approvals_to_enable_it() {
 }
 
 #[test]
+fn a_denial_blames_no_removal_for_approvals_that_have_expired() {
+    let mut search = Search::new(Feature::LEVEL_MAX);
+    let Search { service, key, approver, .. } = &mut search;
+    let enable = v1::EnableKeyRequest { key_id: key.clone() };
+    let id = approval_id(service.call("use", enable.clone()));
+    service.sign_approval(approver, &id);
+    service.now_ms += 2 * 86_400_000;
+    let reason = service.call("use", enable).entry.reason;
+    assert!(reason.contains("0 of 1") && !reason.contains("have ended"), "{reason}");
+}
+
+#[test]
 fn only_the_grantee_retires_a_grant_without_ending_the_approvals_for_grants() {
     for (grantee, outlasts) in [("user/boss", true), ("role/all", true), ("user/uma", false)] {
         let retire = |it: &mut Search| {
