@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_input::{Input, Limit};
-use conclave_platform::files::{create_new, sync_name};
+use conclave_platform::files::{create_new, sync_file, sync_name};
 use conclave_platform::permissions::{read_access, require_creatable};
 use conclave_platform::{Visibility, parent_dir};
 use zeroize::Zeroizing;
@@ -100,7 +100,7 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
     let create = |temporary: &Path| create_new(temporary, Visibility::Private);
     let mut file = tempfile::Builder::new().make_in(parent_dir(path), create)?;
     file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
+    sync_file(file.as_file())?;
     match file.persist_noclobber(path) {
         Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
         _ => sync_name(path),

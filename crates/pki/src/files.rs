@@ -7,7 +7,7 @@ use std::{
 
 use conclave_input::{Input, InputError};
 use conclave_platform::Visibility;
-use conclave_platform::files::{create_new, sync_name};
+use conclave_platform::files::{create_new, sync_file, sync_name};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -51,7 +51,7 @@ fn create(path: &Path, bytes: &[u8], visibility: Visibility) -> Result<(), FileE
         Err(error) => return Err(write_error(path, error)),
     };
     let written =
-        file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| sync_name(path));
+        file.write_all(bytes).and_then(|()| sync_file(&file)).and_then(|()| sync_name(path));
     written.map_err(|error| {
         // Leave no partial key behind. If the removal fails too, the write error matters more.
         let _ = std::fs::remove_file(path);

@@ -17,6 +17,7 @@ use conclave_pki::{
     CertificateAuthority, ClusterName, IdentityKind, NodeName, PrincipalName, TlsFiles,
     TlsMaterial, create_ca, write_private, write_public,
 };
+use conclave_platform::files::sync_data;
 
 use super::args::BenchArgs;
 use super::operation::{BenchClient, BenchRequest, Operation};
@@ -144,7 +145,7 @@ fn measure_appends(mut file: &File) -> Result<Vec<u32>, std::io::Error> {
         .map(|_| {
             let began = Instant::now();
             file.write_all(&page)?;
-            file.sync_data()?;
+            sync_data(file)?;
             Ok(u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX))
         })
         .collect()

@@ -4,7 +4,9 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use conclave_platform::files::{create_new, create_unnamed, is_special, link_unnamed, sync_name};
+use conclave_platform::files::{
+    create_new, create_unnamed, is_special, link_unnamed, sync_file, sync_name,
+};
 use conclave_platform::{Visibility, parent_dir};
 
 use crate::error::CliError;
@@ -57,7 +59,7 @@ impl AtomicFile {
         let written = file.into_inner().map_err(io::IntoInnerError::into_error);
         let named = written.and_then(|file| match &self.temporary {
             Some(temporary) => {
-                file.sync_all()?;
+                sync_file(&file)?;
                 // A link cannot replace a file.
                 if self.is_unnamed {
                     link_unnamed(&file, temporary)?;

@@ -16,7 +16,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use conclave_pki::{MaterialError, PrivateKeyPem, TlsFiles, read_private};
-use conclave_platform::files::{create_new, resolve_path, sync_name};
+use conclave_platform::files::{create_new, resolve_path, sync_file, sync_name};
 use conclave_platform::locks::{PathLock, open_lock_file, try_lock_path};
 use conclave_platform::parent_dir;
 use conclave_platform::permissions::{copy_access, is_immutable};
@@ -186,7 +186,7 @@ fn write_chain(file: &mut File, chain_pem: &str) -> io::Result<()> {
     file.write_all(chain_pem.as_bytes())?;
     let end = file.stream_position()?;
     file.set_len(end)?;
-    file.sync_all()
+    sync_file(file)
 }
 
 /// Creates the empty staged file for `target`, with the owner, the mode and the ACL of `path`.
@@ -199,7 +199,7 @@ fn create_like(target: &Path, path: &Path) -> Result<File, CliError> {
 
 fn append(file: &mut File, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
-    file.sync_all()
+    sync_file(file)
 }
 
 fn commit(path: &Path) -> Result<(), CliError> {

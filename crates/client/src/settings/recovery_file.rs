@@ -10,6 +10,7 @@ use std::path::Path;
 
 use conclave_input::{Input, Limit, decode_text};
 use conclave_pki::domain::DomainId;
+use conclave_platform::files::sync_data;
 
 use super::SettingsFileError;
 
@@ -53,7 +54,7 @@ pub fn append(path: &Path, domain: DomainId, recovery_ms: u64) -> io::Result<()>
     if !read_open(path, &file, domain).is_ok_and(|saved_ms| saved_ms >= recovery_ms) {
         file.write_all(format!("\n{domain} {recovery_ms}\n").as_bytes())?;
     }
-    file.sync_data()
+    sync_data(&file)
 }
 
 /// The highest time of `domain`, or 0.

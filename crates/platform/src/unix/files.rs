@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, linkat};
+use rustix::fs::{AtFlags, CWD, fsync, linkat};
 
 use crate::access::Visibility;
 use crate::paths::parent_dir;
@@ -63,14 +63,24 @@ pub fn link_unnamed(file: &File, path: &Path) -> io::Result<()> {
     Ok(linkat(CWD, descriptor_path(file), CWD, path, AtFlags::SYMLINK_FOLLOW)?)
 }
 
+/// Makes the content and the metadata of `file` durable.
+pub fn sync_file(file: &File) -> io::Result<()> {
+    file.sync_all().or_else(|error| fall_back_to_fsync(file, error))
+}
+
+/// Like [`sync_file`], but may leave out metadata that a read does not need.
+pub fn sync_data(file: &File) -> io::Result<()> {
+    file.sync_data().or_else(|error| fall_back_to_fsync(file, error))
+}
+
 /// Makes the creation or renaming of `path` durable.
 pub fn sync_name(path: &Path) -> io::Result<()> {
-    File::open(parent_dir(path))?.sync_all()
+    sync_file(&File::open(parent_dir(path))?)
 }
 
 /// Makes the content of a file durable that another program has written.
 pub fn sync_content(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    sync_file(&File::open(path)?)
 }
 
 /// Whether `path` exists, but is not a regular file. A rename must never replace it.
@@ -81,6 +91,14 @@ pub fn is_special(path: &Path) -> bool {
 /// The absolute path without links, in the form that people know.
 pub fn resolve_path(path: &Path) -> io::Result<PathBuf> {
     path.canonicalize()
+}
+
+/// On macOS, the standard library syncs with `F_FULLFSYNC`, which SMB and other file systems refuse.
+/// Any other `error` stands, because a second sync could hide lost data.
+fn fall_back_to_fsync(file: &File, error: io::Error) -> io::Result<()> {
+    const REFUSALS: [i32; 4] = [libc::ENOTSUP, libc::EOPNOTSUPP, libc::ENOTTY, libc::EINVAL];
+    let is_refusal = error.raw_os_error().is_some_and(|code| REFUSALS.contains(&code));
+    if cfg!(target_os = "macos") && is_refusal { Ok(fsync(file)?) } else { Err(error) }
 }
 
 fn mode_of(visibility: Visibility) -> u32 {

@@ -113,6 +113,16 @@ pub fn link_unnamed(_: &File, _: &Path) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Makes the content and the metadata of `file` durable.
+pub fn sync_file(file: &File) -> io::Result<()> {
+    file.sync_all()
+}
+
+/// Like [`sync_file`], but may leave out metadata that a read does not need.
+pub fn sync_data(file: &File) -> io::Result<()> {
+    file.sync_data()
+}
+
 /// Makes the creation or renaming of `path` durable, unless Windows refuses to flush the directory,
 /// as it does on network drives and for a user who may not write to it.
 pub fn sync_name(path: &Path) -> io::Result<()> {

@@ -7,7 +7,8 @@ use std::io::{ErrorKind, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use conclave_platform::files::{
-    FileId, create_new, create_private_dirs, is_special, open_private_log, sync_content, sync_name,
+    FileId, create_new, create_private_dirs, is_special, open_private_log, sync_content, sync_data,
+    sync_file, sync_name,
 };
 use conclave_platform::locks::{open_lock_file, try_lock_file, try_lock_path};
 use conclave_platform::permissions::{copy_access, read_access, require_creatable};
@@ -45,6 +46,20 @@ fn a_private_file_is_private_and_replaces_nothing() {
         assert_eq!(create_new(&path, visibility).unwrap_err().kind(), ErrorKind::AlreadyExists);
     }
     assert_eq!(fs::read(&path).unwrap(), b"secret");
+}
+
+#[test]
+fn a_sync_succeeds_only_where_data_can_be_durable() {
+    let file = tempfile::tempfile().unwrap();
+    sync_file(&file).unwrap();
+    sync_data(&file).unwrap();
+    #[cfg(unix)]
+    {
+        let (_reader, writer) = std::io::pipe().unwrap();
+        let pipe = File::from(std::os::fd::OwnedFd::from(writer));
+        sync_file(&pipe).unwrap_err();
+        sync_data(&pipe).unwrap_err();
+    }
 }
 
 #[test]
