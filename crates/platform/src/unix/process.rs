@@ -1,7 +1,7 @@
 //! The descriptors, sockets and environment of this process.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -12,6 +12,11 @@ pub const ESSENTIAL_VARIABLES: &[&str] = &[];
 /// Standard error as a file, whose writes do not hold the lock of [`io::stderr`].
 pub fn duplicate_stderr() -> io::Result<File> {
     io::stderr().as_fd().try_clone_to_owned().map(File::from)
+}
+
+/// Whether `input` is a terminal whose echo a prompt can turn off.
+pub fn can_hide_typing(input: &impl AsFd) -> bool {
+    input.as_fd().is_terminal()
 }
 
 /// Raises the limit on open files as far as allowed, and returns it. `None` means no limit.

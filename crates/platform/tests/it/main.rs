@@ -12,6 +12,7 @@ use conclave_platform::files::{
 };
 use conclave_platform::locks::{open_lock_file, try_lock_file, try_lock_path};
 use conclave_platform::permissions::{copy_access, read_access, require_creatable};
+use conclave_platform::process::can_hide_typing;
 use conclave_platform::{FileAccess, Shell, Visibility};
 
 const PRIVATE: FileAccess = FileAccess {
@@ -169,6 +170,16 @@ fn the_null_device_is_special() {
     assert!(is_special(null) && access_of(null).is_special);
     let file = tempfile::NamedTempFile::new().unwrap();
     assert!(!is_special(file.path()) && !is_special(&file.path().with_extension("missing")));
+}
+
+#[test]
+fn only_a_real_terminal_can_hide_typing() {
+    let (pipe, _writer) = std::io::pipe().unwrap();
+    assert!(!can_hide_typing(&pipe));
+    let null = File::open(if cfg!(windows) { "NUL" } else { "/dev/null" }).unwrap();
+    assert!(!can_hide_typing(&null));
+    #[cfg(target_os = "linux")]
+    assert!(can_hide_typing(&File::open("/dev/ptmx").unwrap()));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use conclave_input::{Limit, read_text, split_tokens};
 use conclave_pki::write_private;
+use conclave_platform::process::can_hide_typing;
 use conclave_seal::operator_share::{OperatorShare, PREFIX};
 use zeroize::Zeroizing;
 
@@ -190,6 +191,10 @@ pub(super) fn prompt_for_share(number: impl Display) -> Result<Zeroizing<String>
     if !std::io::stdin().is_terminal() {
         let message =
             "cannot prompt for shares without a terminal; give --share-file FILE for each share";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    if !can_hide_typing(&std::io::stdin()) {
+        let message = "this terminal would show the typed share; use PowerShell or Windows Terminal, put `winpty` before the command, or give --share-file FILE for each share";
         return Err(CliError::Usage(message.to_owned()));
     }
     let prompt = format!("Operator share {number} (not shown): ");
