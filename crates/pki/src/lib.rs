@@ -58,6 +58,6 @@ pub use tls::config::{
     sigv4_server_config,
 };
 pub use tls::expired::watch_for_expired;
-pub use tls::foreign_server::load_foreign_server_tls;
+pub use tls::foreign_server::{load_foreign_server_pins, load_foreign_server_tls};
 pub use tls::pinned::{PinError, PinFile, PinnedKey};
 pub use tls::verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

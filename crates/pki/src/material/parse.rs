@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use conclave_input::pem_text;
-use rustls::sign::CertifiedKey;
+use rustls::{InconsistentKeys, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use x509_parser::x509::X509Version;
 
 use super::error::{MaterialError, TlsFileKind};
 use crate::{
@@ -70,8 +71,16 @@ pub(super) fn certified_key(
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, MaterialError> {
     let key = provider().key_provider.load_private_key(key).map_err(|_| MaterialError::Key)?;
-    let compare = |der: &CertificateDer<'static>| {
-        CertifiedKey::new(vec![mask_certificate(der).into_owned()], key.clone()).keys_match()
+    let compare = |der: &CertificateDer<'static>| match identity::parse(der) {
+        // webpki cannot read version 1, which other software still accepts.
+        Ok(parsed) if parsed.version() == X509Version::V1 => {
+            if key.public_key().is_some_and(|own| own.as_ref() == parsed.public_key().raw) {
+                Ok(())
+            } else {
+                Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch))
+            }
+        }
+        _ => CertifiedKey::new(vec![mask_certificate(der).into_owned()], key.clone()).keys_match(),
     };
     match compare(&chain[0]) {
         Ok(()) => Ok(CertifiedKey::new(chain, key)),

@@ -1,24 +1,31 @@
 //! The TLS for a server of other software, such as a syslog receiver or a KMIP server.
 //!
-//! Such a server often has a single self-signed certificate (see RFC 5425, section 4.2.1). OpenSSL
-//! marks that as a CA and gives it no host name, so path validation alone would refuse it.
+//! Such a server often has a certificate that path validation refuses: one that is marked as a CA,
+//! names no host, or has X.509 version 1. So a certificate that is itself in the CA file pins the
+//! server's key (see RFC 5425, section 4.2.1), and only its dates are checked.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use conclave_input::read_pem;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::aws_lc_rs;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::sign::SingleCertAndKey;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use x509_parser::time::ASN1Time;
 
+use super::pinned::verify_tls12_signature_with_raw_key;
+use crate::identity;
 use crate::material::parse_certified_key;
+use crate::provider::provider;
 
 /// Trusts the certificates in `ca`. `identity` has the client's certificate and its private key.
 ///
@@ -29,7 +36,7 @@ pub fn load_foreign_server_tls(
     identity: Option<(&Path, &Path)>,
 ) -> io::Result<ClientConfig> {
     let trust = ServerTrust::new(read_certificates(ca)?).map_err(|error| unusable(ca, error))?;
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
@@ -43,6 +50,24 @@ pub fn load_foreign_server_tls(
     Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
 }
 
+/// The SHA-256 fingerprints, in hex, of the certificates in `ca` that are valid at `now`. With
+/// these, another TLS program can pin the same servers as [`load_foreign_server_tls`].
+///
+/// # Errors
+/// If the file is unreadable or malformed, or has no such certificate.
+pub fn load_foreign_server_pins(ca: &Path, now: UnixTime) -> io::Result<Vec<String>> {
+    let fingerprints: Vec<String> = read_certificates(ca)?
+        .iter()
+        .filter_map(Pin::new)
+        .filter(|pin| pin.check_dates(now).is_ok())
+        .map(|pin| hex::encode(digest(&SHA256, &pin.certificate)))
+        .collect();
+    if fingerprints.is_empty() {
+        return Err(unusable(ca, "it has no PEM certificate that is valid today"));
+    }
+    Ok(fingerprints)
+}
+
 fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let text = read_pem(path).map_err(io::Error::other)?;
     let certificates: Result<_, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
@@ -53,20 +78,62 @@ fn unusable(path: &Path, error: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
+/// A trusted certificate, for the case that a server presents it as its own.
+#[derive(Debug)]
+struct Pin {
+    certificate: CertificateDer<'static>,
+    key: SubjectPublicKeyInfoDer<'static>,
+    not_before: UnixTime,
+    not_after: UnixTime,
+}
+
+impl Pin {
+    /// `None` if the certificate is malformed.
+    fn new(certificate: &CertificateDer<'static>) -> Option<Self> {
+        let parsed = identity::parse(certificate).ok()?;
+        let unix_time = |time: ASN1Time| {
+            UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().max(0).unsigned_abs()))
+        };
+        Some(Self {
+            certificate: certificate.clone(),
+            key: parsed.public_key().raw.to_vec().into(),
+            not_before: unix_time(parsed.validity().not_before),
+            not_after: unix_time(parsed.validity().not_after),
+        })
+    }
+
+    fn check_dates(&self, time: UnixTime) -> Result<(), Error> {
+        if time < self.not_before {
+            Err(CertificateError::NotValidYetContext { time, not_before: self.not_before }.into())
+        } else if time > self.not_after {
+            Err(CertificateError::ExpiredContext { time, not_after: self.not_after }.into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// Accepts a certificate that a trusted CA has issued for the host, or a trusted certificate itself.
 #[derive(Debug)]
 struct ServerTrust {
-    trusted: Vec<CertificateDer<'static>>,
+    pins: Vec<Pin>,
     paths: Arc<WebPkiServerVerifier>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerTrust {
     fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+        let pins = trusted.iter().filter_map(Pin::new).collect();
         let mut roots = RootCertStore::empty();
-        trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let paths = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        Ok(Self { trusted, paths: paths.map_err(|error| Error::General(error.to_string()))? })
+        trusted.into_iter().try_for_each(|certificate| roots.add(certificate))?;
+        let paths =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+        let paths = paths.map_err(|error| Error::General(error.to_string()))?;
+        Ok(Self { pins, paths, algorithms: provider().signature_verification_algorithms })
+    }
+
+    fn find_pin(&self, presented: &CertificateDer<'_>) -> Option<&Pin> {
+        self.pins.iter().find(|pin| pin.certificate[..] == presented[..])
     }
 }
 
@@ -79,13 +146,9 @@ impl ServerCertVerifier for ServerTrust {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.paths.verify_server_cert(presented, intermediates, host, ocsp, now) {
-            Err(Error::InvalidCertificate(error))
-                if is_about_role_or_name(&error) && self.trusted.contains(presented) =>
-            {
-                Ok(ServerCertVerified::assertion())
-            }
-            verified => verified,
+        match self.find_pin(presented) {
+            Some(pin) => pin.check_dates(now).map(|()| ServerCertVerified::assertion()),
+            None => self.paths.verify_server_cert(presented, intermediates, host, ocsp, now),
         }
     }
 
@@ -95,7 +158,12 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.paths.verify_tls12_signature(message, certificate, signature)
+        match self.find_pin(certificate) {
+            Some(pin) => {
+                verify_tls12_signature_with_raw_key(message, &pin.key, signature, &self.algorithms)
+            }
+            None => self.paths.verify_tls12_signature(message, certificate, signature),
+        }
     }
 
     fn verify_tls13_signature(
@@ -104,22 +172,16 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.paths.verify_tls13_signature(message, certificate, signature)
+        match self.find_pin(certificate) {
+            Some(pin) => {
+                verify_tls13_signature_with_raw_key(message, &pin.key, signature, &self.algorithms)
+            }
+            None => self.paths.verify_tls13_signature(message, certificate, signature),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.paths.supported_verify_schemes()
-    }
-}
-
-/// Path validation reports these errors only after the dates have passed their check.
-fn is_about_role_or_name(error: &CertificateError) -> bool {
-    match error {
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => true,
-        CertificateError::Other(other) => {
-            matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
-        }
-        _ => false,
     }
 }
 
@@ -156,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issued_certificate_must_name_the_host() {
+    fn an_issued_certificate_must_name_the_host_or_be_listed() {
         let key = KeyPair::generate().unwrap();
         let ca = parameters(&[], IsCa::Ca(BasicConstraints::Unconstrained), 3000);
         let trusted = ca.self_signed(&key).unwrap().der().clone();
@@ -165,6 +227,7 @@ mod tests {
             let key = KeyPair::generate().unwrap();
             let issued = parameters(&[host], IsCa::NoCa, 3000).signed_by(&key, &issuer).unwrap();
             assert_eq!(accepts(&trusted, issued.der()), is_accepted, "{host}");
+            assert!(accepts(issued.der(), issued.der()), "{host}");
         }
     }
 }

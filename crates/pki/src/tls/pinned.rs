@@ -132,16 +132,7 @@ impl ClientCertVerifier for PinVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = self.find(cert)?;
-        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
-        // In TLS 1.2, a scheme names no curve, and so stands for several algorithms.
-        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
-        for algorithm in schemes.flat_map(|(_, algorithms)| algorithms.iter()) {
-            if key.verify_signature(*algorithm, message, dss.signature()).is_ok() {
-                return Ok(HandshakeSignatureValid::assertion());
-            }
-        }
-        Err(CertificateError::BadSignature.into())
+        verify_tls12_signature_with_raw_key(message, &self.find(cert)?, dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -156,4 +147,22 @@ impl ClientCertVerifier for PinVerifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+/// The counterpart of [`verify_tls13_signature_with_raw_key`], which rustls lacks.
+pub(super) fn verify_tls12_signature_with_raw_key(
+    message: &[u8],
+    key: &SubjectPublicKeyInfoDer<'_>,
+    dss: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = RawPublicKeyEntity::try_from(key).map_err(|_| CertificateError::BadEncoding)?;
+    // In TLS 1.2, a scheme names no curve, and so stands for several algorithms.
+    let schemes = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
+    for algorithm in schemes.flat_map(|(_, algorithms)| algorithms.iter()) {
+        if key.verify_signature(*algorithm, message, dss.signature()).is_ok() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+    }
+    Err(CertificateError::BadSignature.into())
 }

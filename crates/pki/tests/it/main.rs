@@ -5,6 +5,7 @@
 mod common;
 mod company_ca;
 mod expiry;
+mod foreign_server;
 mod handshake;
 mod issue;
 mod mixed_up;
