@@ -2,8 +2,10 @@
 //!
 //! Each value is read back and compared. A repetition copies what is new, and moves states forward.
 
+mod channel;
 mod error;
 mod object;
+mod openssl;
 mod source;
 
 use std::collections::{HashMap, HashSet};
@@ -18,9 +20,10 @@ use conclave_proto::v1::{
 };
 use serde::Serialize;
 
+pub use self::channel::{Channel, ExchangeResult};
 pub use self::error::ImportError;
 use self::object::SourceObject;
-pub use self::source::{Channel, ExchangeResult, SourceServer};
+pub use self::source::SourceServer;
 use super::engine::now_secs;
 use super::objects::{Attribute, rules};
 use super::operations::{build_registration, create_stored_key};

@@ -4,39 +4,24 @@ use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use conclave_kms::stored_keys::STORED_KEYS_MAX;
-use conclave_pki::load_foreign_server_tls;
-use futures::future::BoxFuture;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use conclave_pki::{load_foreign_server_pins, load_foreign_server_tls};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
-use zeroize::Zeroizing;
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 
+use super::channel::{CALL_TIMEOUT, Channel};
 use super::error::ImportError;
+use super::openssl::OpensslClient;
 use crate::kmip::wire::codes::Operation;
-use crate::kmip::wire::{Fields, HEADER_LEN, Item, Reason, Tag, Version};
+use crate::kmip::wire::{Fields, Item, Reason, Tag, Version};
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Enough for the identifiers of a full parent.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// The Credential Type.
 const USERNAME_AND_PASSWORD: u32 = 1;
 /// The Result Status.
 const SUCCESS: u32 = 0;
-
-/// A response in TTLV. It may hold a key.
-pub type ExchangeResult = io::Result<Zeroizing<Vec<u8>>>;
-
-/// A connection to a KMIP server.
-pub trait Channel: Send {
-    /// Sends a request in TTLV, and returns the response.
-    fn exchange<'a>(&'a mut self, request: &'a [u8]) -> BoxFuture<'a, ExchangeResult>;
-}
 
 /// A KMIP server with objects to import.
 pub struct SourceServer {
@@ -51,22 +36,14 @@ impl SourceServer {
         Self { channel, version: Version::V1_0, authentication: None }
     }
 
-    /// Connects to `HOST:PORT`. `ca` has the server's CA or its self-signed certificate, and `cert` and `key` are a client's.
+    /// Connects to `HOST:PORT`. `ca` has the server's CA or its own certificate, and `cert` and `key` are a client's.
     pub async fn connect(
         address: &str,
         ca: &Path,
         cert: &Path,
         key: &Path,
     ) -> Result<Self, ImportError> {
-        let host = address.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-        let name = host.and_then(|(host, _)| {
-            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()
-        });
-        let name = name.ok_or_else(|| {
-            ImportError::Usage(format!(
-                "{address:?} is no address; write HOST:PORT, such as kms.example.com:5696"
-            ))
-        })?;
+        let name = parse_host(address)?;
         // Blocking: only a command imports, and it serves nobody.
         let tls = load_foreign_server_tls(ca, Some((cert, key)));
         let tls = tls.map_err(|error| {
@@ -81,6 +58,23 @@ impl SourceServer {
         };
         let stream = timeout(CALL_TIMEOUT, connecting).await.map_err(io::Error::from)??;
         Ok(Self::new(Box::new(stream)))
+    }
+
+    /// Like [`Self::connect`], but through `openssl s_client`, which has older cipher suites.
+    /// `pinned` has the server's own certificate, and a CA does not count.
+    pub fn connect_through_openssl(
+        address: &str,
+        pinned: &Path,
+        cert: &Path,
+        key: &Path,
+    ) -> Result<Self, ImportError> {
+        let name = parse_host(address)?;
+        let pins = load_foreign_server_pins(pinned, UnixTime::now()).map_err(|error| {
+            ImportError::Usage(format!(
+                "{error}; give the server's own certificate as --from-ca, and renew it if it has expired"
+            ))
+        })?;
+        Ok(Self::new(Box::new(OpensslClient::start(address, &name, &pins, cert, key)?)))
     }
 
     /// Sends this credential with each request.
@@ -168,24 +162,14 @@ impl SourceServer {
     }
 }
 
-impl Channel for TlsStream<TcpStream> {
-    fn exchange<'a>(&'a mut self, request: &'a [u8]) -> BoxFuture<'a, ExchangeResult> {
-        let exchanging = async move {
-            self.write_all(request).await?;
-            self.flush().await?;
-            let header = self.read_u64().await?.to_be_bytes();
-            let [_, _, _, _, len @ ..] = header;
-            let len = u32::from_be_bytes(len) as usize;
-            if !header.starts_with(&Tag::RESPONSE_MESSAGE.0) || len > RESPONSE_BYTES_MAX {
-                return Err(io::Error::other(format!(
-                    "its response is no KMIP message of at most {RESPONSE_BYTES_MAX} bytes"
-                )));
-            }
-            let mut response = Zeroizing::new(vec![0; HEADER_LEN + len]);
-            response[..HEADER_LEN].copy_from_slice(&header);
-            self.read_exact(&mut response[HEADER_LEN..]).await?;
-            Ok(response)
-        };
-        Box::pin(async move { timeout(CALL_TIMEOUT, exchanging).await? })
-    }
+/// The host in `HOST:PORT`.
+fn parse_host(address: &str) -> Result<ServerName<'static>, ImportError> {
+    let host = address.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let name = host
+        .and_then(|(host, _)| ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok());
+    name.ok_or_else(|| {
+        ImportError::Usage(format!(
+            "{address:?} is no address; write HOST:PORT, such as kms.example.com:5696"
+        ))
+    })
 }

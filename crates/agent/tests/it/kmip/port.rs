@@ -6,8 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use conclave_agent::kmip::import::{ImportError, SourceServer, import};
 use conclave_agent::kmip::{Engine, Entrance, Item, TlsPaths, serve};
 use conclave_pki::{CertificateAuthority, IssuedCertificate, create_ca, write_private};
+use conclave_prerequisites::has_programs;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -306,4 +308,55 @@ async fn a_directory_admits_and_revokes_clients_without_a_restart() {
         assert!(site.is_served(address, &site.unpinned).await);
     };
     site.serve(Kmip::new().engine, test).await;
+}
+
+/// Imports one key from an agent, as the old client. Returns the number of imported keys.
+async fn import_as_old_client(
+    site: &Site,
+    ca: &Path,
+    through_openssl: bool,
+) -> Result<usize, ImportError> {
+    let old = Kmip::new();
+    let new = Kmip::new();
+    old.register(&[7; 32], Vec::new()).await;
+    let cert = site.paths.cert.with_file_name("old.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("old.key");
+    write_private(&key, OLD_KEY.as_bytes()).unwrap();
+    let mut outcome = None;
+    site.serve(
+        Engine::new(old.cluster.clone(), old.parent.clone()),
+        async |address: &str, _: &Log| {
+            let source = if through_openssl {
+                SourceServer::connect_through_openssl(address, ca, &cert, &key)
+            } else {
+                SourceServer::connect(address, ca, &cert, &key).await
+            };
+            outcome = Some(match source {
+                Ok(source) => {
+                    import(new.cluster.clone(), new.parent.clone(), source, Vec::new()).await
+                }
+                Err(error) => Err(error),
+            });
+        },
+    )
+    .await;
+    outcome.unwrap().map(|report| report.imported)
+}
+
+#[tokio::test]
+async fn an_import_reads_only_from_the_pinned_server_with_or_without_openssl() {
+    let site = Site::new();
+    // This file has the CA, but the server is dialled by an address that its certificate lacks.
+    let other = &site.paths.clients[0];
+    for through_openssl in [false, true] {
+        if through_openssl && !has_programs(&["openssl"]) {
+            return;
+        }
+        let imported = import_as_old_client(&site, &site.paths.cert, through_openssl).await;
+        assert_eq!(imported.unwrap(), 1);
+        let refusal = import_as_old_client(&site, other, through_openssl).await.unwrap_err();
+        assert!(matches!(refusal, ImportError::Source(_)), "{refusal}");
+        assert!(refusal.to_string().contains("--from-ca"), "{refusal}");
+    }
 }

@@ -24,7 +24,7 @@ pub(crate) struct ImportArgs {
     /// The address of the other server.
     #[arg(long, value_name = "HOST:PORT")]
     from: String,
-    /// The CA of that server, or its self-signed certificate.
+    /// The CA of that server, or its own certificate.
     #[arg(long, value_name = "FILE")]
     from_ca: PathBuf,
     /// The certificate of a client that may read the objects there.
@@ -33,6 +33,10 @@ pub(crate) struct ImportArgs {
     /// The private key of that certificate.
     #[arg(long, value_name = "FILE")]
     from_key: PathBuf,
+    /// Connect through `openssl s_client`, for a server with only old ciphers; --from-ca must then
+    /// be the server's own certificate.
+    #[arg(long)]
+    from_openssl: bool,
     /// That client's user name, if the server requires one.
     #[arg(long, value_name = "NAME", requires = "from_password_file")]
     from_user: Option<String>,
@@ -63,9 +67,12 @@ pub(super) async fn run(app: &App, args: ImportArgs) -> Result<(), CliError> {
     }
     let cluster = Arc::new(app.client_without_request_id()?);
     let importing = async {
-        let mut source =
-            SourceServer::connect(&args.from, &args.from_ca, &args.from_cert, &args.from_key)
-                .await?;
+        let ImportArgs { from, from_ca, from_cert, from_key, .. } = &args;
+        let mut source = if args.from_openssl {
+            SourceServer::connect_through_openssl(from, from_ca, from_cert, from_key)?
+        } else {
+            SourceServer::connect(from, from_ca, from_cert, from_key).await?
+        };
         if let (Some(user), Some((password, _))) = (&args.from_user, password) {
             source.set_login(user, password.trim_end_matches('\r'));
         }
