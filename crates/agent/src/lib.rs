@@ -12,7 +12,6 @@
 
 pub mod aws;
 mod cluster;
-mod ecdsa_signature;
 mod error;
 mod followed_file;
 pub mod kmip;

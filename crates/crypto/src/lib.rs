@@ -38,7 +38,8 @@ pub mod sharing;
 mod symmetric;
 
 pub use asymmetric::{
-    ber, ec, ecdh, ecdsa, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap, signature, x_wing,
+    ber, ec, ecdh, ecdsa, ecdsa_signature, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap,
+    signature, x_wing,
 };
 pub use symmetric::{aead, digest, foreign_aead, gmac, hkdf, hmac, key_wrap, totp};
 

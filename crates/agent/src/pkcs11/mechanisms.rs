@@ -4,6 +4,7 @@
 //! key that awaited its import can get other material.
 
 use conclave_crypto::ec::Curve;
+use conclave_crypto::ecdsa_signature::der_to_raw;
 use conclave_crypto::rsa::{Padding, Scheme};
 use conclave_crypto::{Hash, SigningInput, ecdh, ecdsa, ed25519, rsa};
 use conclave_kms::{AwsEnum, EncryptionAlgorithm, KeyAgreementAlgorithm, SigningAlgorithm};
@@ -20,7 +21,6 @@ use cryptoki_sys::{
 use super::failure::Failure;
 use super::public_key::{Algorithm, PublicKey};
 use crate::cluster::{CallError, Cluster};
-use crate::ecdsa_signature::der_to_raw;
 
 const HASHES: [Hash; 3] = [Hash::Sha256, Hash::Sha384, Hash::Sha512];
 /// A longer input is a message that the program has not hashed. Only its start would be signed.

@@ -129,6 +129,11 @@ fn wrong_algorithm(algorithm: &AlgorithmId) -> KeyError {
     KeyError::OtherAlgorithm { expected: algorithm.name }
 }
 
+/// A big-endian number without its leading zeros.
+pub(crate) fn trim_zeros(number: &[u8]) -> &[u8] {
+    &number[number.iter().take_while(|byte| **byte == 0).count()..]
+}
+
 /// Encodes a raw public key as SubjectPublicKeyInfo.
 pub(crate) fn spki(algorithm: &AlgorithmId, key: &[u8]) -> Vec<u8> {
     let bits = [&[0], key].concat();

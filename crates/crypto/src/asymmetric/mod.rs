@@ -6,6 +6,7 @@ mod der;
 pub mod ec;
 pub mod ecdh;
 pub mod ecdsa;
+pub mod ecdsa_signature;
 pub mod ed25519;
 pub mod hpke;
 pub mod keys;

@@ -1,9 +1,9 @@
 //! The options of a signature, in the terms of Sign and Verify.
 
 use conclave_crypto::Hash;
+use conclave_crypto::ecdsa_signature::{der_to_raw, raw_to_der};
 
 use crate::cluster::CallError;
-use crate::ecdsa_signature::{der_to_raw, raw_to_der};
 use crate::transit::keys::{KeyAlgorithm, TransitKey};
 use crate::transit::wire::{Fields, INPUT_BYTES_MAX, Result, Versioned, invalid};
 
