@@ -38,6 +38,24 @@ impl KeyArg {
 }
 
 #[derive(Clone, Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct KeyListArg {
+    /// The key: an id, an ARN, or an alias with or without `alias/`.
+    #[arg(value_parser = parse_key)]
+    key: Vec<String>,
+    /// The same as the argument KEY.
+    #[arg(long = "key", value_name = "KEY", value_parser = parse_key)]
+    key_option: Vec<String>,
+}
+
+impl KeyListArg {
+    /// The keys' names in the form that the service accepts. At least one.
+    pub(crate) fn names(self) -> Vec<String> {
+        [self.key, self.key_option].concat()
+    }
+}
+
+#[derive(Clone, Debug, Args)]
 #[group(id = "any_key", multiple = false)]
 pub(crate) struct OptionalKeyArg {
     /// The key: an id, an ARN, or an alias with or without `alias/`.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use conclave_platform::files::{
     create_new, create_unnamed, is_special, link_unnamed, sync_file, sync_name,
 };
+use conclave_platform::permissions::allow_all_readers;
 use conclave_platform::{Visibility, parent_dir};
 
 use crate::error::CliError;
@@ -52,6 +53,14 @@ impl AtomicFile {
 
     pub(crate) fn writer(&mut self) -> &mut dyn Write {
         self.file.as_mut().expect("the file is there until it is committed")
+    }
+
+    /// Commits the file for every user to read, whatever the umask. A device keeps its mode.
+    pub(crate) fn publish(self) -> Result<(), CliError> {
+        if let (Some(file), Some(_)) = (&self.file, &self.temporary) {
+            allow_all_readers(file.get_ref()).map_err(|source| write_failed(&self.path, source))?;
+        }
+        self.commit()
     }
 
     pub(crate) fn commit(mut self) -> Result<(), CliError> {
@@ -123,6 +132,15 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"after");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left");
+    }
+
+    #[test]
+    fn every_user_may_read_a_published_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("out");
+        // The mode that the umask 077 gives to any file.
+        AtomicFile::create(&path, SECRET).unwrap().publish().unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
     }
 
     #[test]

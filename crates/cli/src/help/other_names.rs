@@ -188,7 +188,7 @@ pub(super) const HARMLESS_COMMANDS: &str = "add agent cancel-deletion check comp
 
 /// The switches that a similar spelling may suggest. Most other switches override a safeguard.
 pub(super) const HARMLESS_SWITCHES: &str = "check console csv der dry-run envelope external follow help \
-    hold-clients ids-only if-due lines multi-region offline plan stored strict version watch";
+    hold-clients ids-only if-due jwks jwt lines multi-region offline plan stored strict version watch";
 
 /// The flags with a value that a similar spelling never suggests, because they accept or approve a
 /// loss.

@@ -136,6 +136,18 @@ impl VerifyingKey {
         self.key.as_der().expect("a valid key can be encoded").as_ref().to_vec()
     }
 
+    /// The coordinates x and y of the point, big-endian, each of [`Curve::field_len`] bytes.
+    ///
+    /// # Panics
+    /// If memory runs out.
+    pub fn coordinates(&self) -> (Vec<u8>, Vec<u8>) {
+        // The encoding ends with the uncompressed point (SEC 1, 2.3.3).
+        let spki = self.to_spki();
+        let len = self.curve.field_len();
+        let (x, y) = spki[spki.len() - 2 * len..].split_at(len);
+        (x.to_vec(), y.to_vec())
+    }
+
     /// The curve of the key.
     pub fn curve(&self) -> Curve {
         self.curve

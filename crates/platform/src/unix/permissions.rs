@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, fchown};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use rustix::fs::Access;
@@ -27,6 +27,16 @@ pub fn copy_access(model: &Path, file: &File) -> io::Result<()> {
     fchown(file, Some(found.uid()), Some(found.gid()))?;
     copy_acl(model, file)?;
     file.set_permissions(found.permissions())
+}
+
+/// Lets every user read `file`, whatever the umask.
+pub fn allow_all_readers(file: &File) -> io::Result<()> {
+    const READABLE: u32 = 0o444;
+    let mode = file.metadata()?.mode() & 0o777;
+    if mode & READABLE == READABLE {
+        return Ok(());
+    }
+    file.set_permissions(fs::Permissions::from_mode(mode | READABLE))
 }
 
 /// Fails unless this user may create files in the directory of `path`. Creates nothing.

@@ -63,6 +63,11 @@ pub fn copy_access(model: &Path, file: &File) -> io::Result<()> {
     FileSecurity::of(&File::open(model)?)?.copy_acl_to(file)
 }
 
+/// Does nothing: Windows has no umask, and a public file inherits the ACL of its directory.
+pub fn allow_all_readers(_: &File) -> io::Result<()> {
+    Ok(())
+}
+
 /// Fails unless this user may create files in the directory of `path`. Creates nothing.
 pub fn require_creatable(path: &Path) -> io::Result<()> {
     let mut options = OpenOptions::new();

@@ -84,13 +84,7 @@ impl TransitKey {
             })?;
         let latest = match key_type.family {
             KeyAlgorithm::Symmetric => metadata.versions,
-            // Version 1 gets its own alias at the first rotation.
-            _ => metadata
-                .aliases
-                .iter()
-                .filter_map(|alias| name.find_version(alias))
-                .max()
-                .unwrap_or(1),
+            _ => name.find_version_among(&metadata.aliases).unwrap_or(1),
         };
         Ok(Self { name: name.clone(), key_type, latest, metadata })
     }

@@ -72,12 +72,21 @@ impl KeyName {
         Ok(key)
     }
 
+    /// The inverse of [`Self::alias`].
+    pub fn from_alias(alias: &str) -> Option<Self> {
+        let path = alias.strip_prefix("alias/")?.replace("//", ".");
+        let (mount, name) = path.rsplit_once('/')?;
+        let mount: Mount = mount.parse().ok()?;
+        Self::new(&mount, name).ok().filter(|key| key.alias() == alias)
+    }
+
     /// The alias of the key, or of its latest version.
     pub fn alias(&self) -> String {
         format!("alias/{}/{}", self.mount.0, self.name).replace('.', "//")
     }
 
-    pub(crate) fn version_alias(&self, version: u32) -> String {
+    /// The alias of one version of a key that is not symmetric.
+    pub fn version_alias(&self, version: u32) -> String {
         format!("{}/-v{version}", self.alias())
     }
 
@@ -86,6 +95,12 @@ impl KeyName {
         let version = alias.rsplit_once("/-v")?.1.parse().ok()?;
         ((1..=VERSIONS_MAX).contains(&version) && alias == self.version_alias(version))
             .then_some(version)
+    }
+
+    /// The version of the key that has `aliases`. `None` before the first rotation, which gives
+    /// version 1 its own alias.
+    pub fn find_version_among(&self, aliases: &[String]) -> Option<u32> {
+        aliases.iter().filter_map(|alias| self.find_version(alias)).max()
     }
 }
 
@@ -129,6 +144,8 @@ mod tests {
                 );
                 assert_eq!(mount.find_name(&key.alias()).as_deref(), Some(name));
                 assert_eq!(mount.find_name(&key.version_alias(1)), None);
+                assert_eq!(KeyName::from_alias(&key.alias()).as_ref(), Some(&key));
+                assert_eq!(KeyName::from_alias(&key.version_alias(1)), None);
             }
         }
         assert!(aliases.contains("alias/v1/v1//-v1") && aliases.contains("alias/v1/v1/-v1"));

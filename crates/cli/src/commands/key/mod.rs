@@ -3,6 +3,8 @@
 mod create;
 mod import;
 mod import_transit;
+mod jwks;
+mod jwt;
 mod labels;
 mod list;
 mod policy;
@@ -83,7 +85,7 @@ pub(crate) enum KeyCommand {
     /// Manage automatic rotation, and list key versions.
     #[command(subcommand)]
     Rotation(RotationCommand),
-    /// Print the public key of a key pair.
+    /// Print the public key of a key pair, or a JWK set of several keys.
     PublicKey(PublicKeyArgs),
     /// Sign up to 4096 bytes, or a hash.
     Sign {

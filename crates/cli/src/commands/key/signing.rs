@@ -1,5 +1,6 @@
 //! `conclave key public-key`, `sign`, `verify`, `mac` and `verify-mac`.
 
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -11,11 +12,12 @@ use conclave_proto::v1::{
 };
 use serde_json::json;
 
+use super::{jwks, jwt::JwtForm};
 use crate::{
     app::App,
     error::CliError,
     files::{self, printed::binary_value},
-    key_arg::KeyArg,
+    key_arg::{KeyArg, KeyListArg},
     output::{Format, with_meta},
 };
 
@@ -30,13 +32,20 @@ const SIGNATURE: Limit =
 #[derive(Debug, Args)]
 pub(crate) struct PublicKeyArgs {
     #[command(flatten)]
-    key: KeyArg,
+    keys: KeyListArg,
     /// The file for the public key; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Write DER instead of PEM.
     #[arg(long)]
     der: bool,
+    /// Write a JWK set of one or more keys, with which others verify JWTs.
+    ///
+    /// Each `kid` is the key's id. The alias of a transit key, such as transit/app, stands for all
+    /// its enabled versions, so an alias of this form also needs kms:DescribeKey. Every user may
+    /// read the file of --out.
+    #[arg(long, conflicts_with = "der")]
+    jwks: bool,
 }
 
 #[derive(Debug, Args)]
@@ -53,6 +62,25 @@ pub(crate) struct SignArgs {
     /// The message; standard input by default.
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
+    /// The signature has the form of a JWT's third part: base64url, and for ECDSA not DER.
+    #[arg(long)]
+    jwt: bool,
+}
+
+impl SignArgs {
+    fn jwt_form(&self) -> Result<Option<JwtForm>, CliError> {
+        self.jwt.then(|| JwtForm::of(&self.algorithm)).transpose()
+    }
+
+    fn read_message(&self, app: &App) -> Result<Vec<u8>, CliError> {
+        let message = files::read_input(self.input.as_deref(), MESSAGE)?;
+        if self.jwt && self.message_type == "RAW" && message.ends_with(b"\n") {
+            app.report_warning(
+                "the message ends with a line break, which is no part of a JWT; write HEADER.PAYLOAD with `printf %s`",
+            );
+        }
+        Ok(message.to_vec())
+    }
 }
 
 #[derive(Debug, Args)]
@@ -82,8 +110,15 @@ pub(crate) struct SignatureInput {
 }
 
 pub(crate) async fn public_key(app: &App, args: PublicKeyArgs) -> Result<(), CliError> {
+    let names = args.keys.names();
+    if args.jwks {
+        return jwks::run(app, &names, args.out.as_deref()).await;
+    }
+    let [name] = names.as_slice() else {
+        return Err(CliError::Usage("name one key, or give --jwks for a set of keys".to_owned()));
+    };
     let client = app.client()?;
-    let request = GetPublicKeyRequest { key_id: args.key.name(), ..Default::default() };
+    let request = GetPublicKeyRequest { key_id: name.clone(), ..Default::default() };
     let reply = app.wait("waiting for the cluster", client.get_public_key(request)).await?;
     let der = &reply.value.public_key;
     let written = if args.der {
@@ -106,16 +141,26 @@ pub(crate) async fn sign(
     output: SignatureOutput,
 ) -> Result<(), CliError> {
     let client = app.client()?;
-    let message = files::read_input(args.input.as_deref(), MESSAGE)?;
+    let jwt_form = args.jwt_form()?;
+    let message = args.read_message(app)?;
     let request = SignRequest {
         key_id: args.key.name(),
-        message: message.to_vec(),
+        message,
         message_type: args.message_type,
         signing_algorithm: args.algorithm,
         ..Default::default()
     };
     let reply = app.wait("signing", client.sign(request)).await?;
     let signature = &reply.value.signature;
+    if let Some(form) = jwt_form {
+        let mut text = form.encode(signature)?;
+        let json = json!({ "arn": reply.value.key_id, "signature": text });
+        // A file or a pipe gets only what belongs in the token.
+        if output.out.is_none() && io::stdout().is_terminal() {
+            text.push('\n');
+        }
+        return write(app, output.out.as_deref(), text.as_bytes(), with_meta(json, &reply));
+    }
     let json = json!({ "arn": reply.value.key_id, "signature": STANDARD.encode(signature) });
     write(app, output.out.as_deref(), signature, with_meta(json, &reply))
 }
@@ -126,14 +171,19 @@ pub(crate) async fn verify(
     input: SignatureInput,
 ) -> Result<(), CliError> {
     let client = app.client()?;
-    let message = files::read_input(args.input.as_deref(), MESSAGE)?;
-    let signature = files::read_input(Some(&input.signature), SIGNATURE)?;
+    let jwt_form = args.jwt_form()?;
+    let message = args.read_message(app)?;
+    let content = files::read_input(Some(&input.signature), SIGNATURE)?;
+    let signature = match jwt_form {
+        Some(form) => form.decode(&content)?,
+        None => binary_value(&content, &["signature", "Signature"]),
+    };
     let request = VerifyRequest {
         key_id: args.key.name(),
-        message: message.to_vec(),
+        message,
         message_type: args.message_type,
         signing_algorithm: args.algorithm,
-        signature: binary_value(&signature, &["signature", "Signature"]),
+        signature,
         ..Default::default()
     };
     let reply = app.wait("verifying", client.verify(request)).await?;

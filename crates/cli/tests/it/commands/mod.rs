@@ -8,6 +8,7 @@ mod client_examples;
 mod dev;
 mod http_proxy;
 mod inputs;
+mod jwt;
 mod key_pages;
 mod key_search;
 mod limits;

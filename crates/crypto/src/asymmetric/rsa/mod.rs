@@ -98,19 +98,25 @@ fn private_parts(key: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((parts.next(INTEGER)?, parts.next(INTEGER)?))
 }
 
+/// The modulus and exponent of an RSAPublicKey (RFC 8017, A.1.1), without leading zeros.
+fn public_parts(spki: &[u8]) -> Result<(&[u8], &[u8]), KeyError> {
+    let key = der::public_key(spki, &RSA)?;
+    let mut parts = Reader::new(Reader::new(key).next(SEQUENCE).ok_or(KeyError::Inconsistent)?);
+    let modulus = parts.next(INTEGER).ok_or(KeyError::Inconsistent)?;
+    let exponent = parts.next(INTEGER).ok_or(KeyError::Inconsistent)?;
+    Ok((der::trim_zeros(modulus), der::trim_zeros(exponent)))
+}
+
 /// Reads the size of a public key. aws-lc validates the rest.
 fn public_size(spki: &[u8]) -> Result<Size, KeyError> {
-    let key = der::public_key(spki, &RSA)?;
-    let modulus =
-        Reader::new(key).next(SEQUENCE).and_then(|parts| Reader::new(parts).next(INTEGER));
-    let found = bits(modulus.ok_or(KeyError::Inconsistent)?);
+    let (modulus, _) = public_parts(spki)?;
+    let found = bits(modulus);
     let of_that_size = Size::ALL.into_iter().find(|size| size.bits() == found);
     of_that_size.ok_or(KeyError::RsaSize { expected: "2048, 3072 or 4096", found })
 }
 
 /// The bit length of a positive INTEGER.
 fn bits(integer: &[u8]) -> usize {
-    let leading = integer.iter().take_while(|byte| **byte == 0).count();
-    let digits = &integer[leading..];
+    let digits = der::trim_zeros(integer);
     digits.first().map_or(0, |first| 8 * digits.len() - first.leading_zeros() as usize)
 }

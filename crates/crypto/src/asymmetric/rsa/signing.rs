@@ -199,6 +199,11 @@ impl VerifyingKey {
         &self.spki
     }
 
+    /// The modulus and the public exponent, big-endian and without leading zeros.
+    pub fn modulus_and_exponent(&self) -> (&[u8], &[u8]) {
+        super::public_parts(&self.spki).expect("`from_spki` has read both numbers")
+    }
+
     /// The size of the modulus.
     pub fn size(&self) -> Size {
         self.size

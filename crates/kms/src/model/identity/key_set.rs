@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_crypto::sha256;
+use conclave_crypto::ec::Curve;
+use conclave_crypto::{ecdsa, ed25519, rsa, sha256};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -127,6 +128,37 @@ impl KeySet {
 }
 
 impl Jwk {
+    /// Converts a SubjectPublicKeyInfo in DER (RFC 7518, RFC 8037, RFC 8812). `None` unless it is a
+    /// key of RSA, ECDSA or Ed25519. An RSA key gets no `alg`, because it has several algorithms.
+    pub fn from_spki(kid: &str, spki: &[u8]) -> Option<Self> {
+        let new_key = |kty: &str, crv: &str, alg: &str| Self {
+            kid: kid.to_owned(),
+            kty: kty.to_owned(),
+            crv: crv.to_owned(),
+            alg: alg.to_owned(),
+            ..Self::default()
+        };
+        let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+        if let Ok(key) = rsa::VerifyingKey::from_spki(spki) {
+            let (n, e) = key.modulus_and_exponent();
+            return Some(Self { n: encode(n), e: encode(e), ..new_key("RSA", "", "") });
+        }
+        if let Ok(key) = ed25519::VerifyingKey::from_spki(spki) {
+            let x = URL_SAFE_NO_PAD.encode(key.as_bytes());
+            return Some(Self { x, ..new_key("OKP", "Ed25519", "EdDSA") });
+        }
+        let parse = |curve: Curve| ecdsa::VerifyingKey::from_spki(curve, spki).ok();
+        let key = Curve::ALL.into_iter().find_map(parse)?;
+        let (crv, alg) = match key.curve() {
+            Curve::P256 => ("P-256", "ES256"),
+            Curve::P384 => ("P-384", "ES384"),
+            Curve::P521 => ("P-521", "ES512"),
+            Curve::Secp256k1 => ("secp256k1", "ES256K"),
+        };
+        let (x, y) = key.coordinates();
+        Some(Self { x: encode(&x), y: encode(&y), ..new_key("EC", crv, alg) })
+    }
+
     /// The SHA-256 thumbprint of RFC 7638, in base64url.
     pub fn thumbprint(&self) -> String {
         let Self { kty, crv, n, e, x, y, .. } = self;
@@ -278,4 +310,72 @@ fn read_coordinate(members: &Value, name: &str, len: usize) -> Result<String, St
 
 fn wrong_length(name: &str) -> String {
     format!("has a number {name:?} of the wrong length")
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::engine::general_purpose::STANDARD;
+
+    use super::*;
+
+    fn convert(spki: &str) -> Value {
+        json!(Jwk::from_spki("k", &STANDARD.decode(spki).unwrap()).unwrap())
+    }
+
+    /// RFC 7515, A.2. In DER, the modulus begins with a zero.
+    #[test]
+    fn a_published_modulus_has_no_leading_zero() {
+        let spki = "MIIBIjANBgkqhkiG9w0BAQEFAAOCAQ8AMIIBCgKCAQEAofgWCuLjybRlzo0tZWJjNiuSfb4p4fAk\
+            d/wWJcyQoTbji9k0l8W26mPddxHmfHQp+Vaw+4qPCJrcS2mJPMEzP1Pt0Bm4d4QlL+yRT+SFd2lZ\
+            S+pCgNMsD1W/YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb/7OMg0LOL+bSf63kpaSHSXndS5z5re\
+            xMdbBYUsLA9e+KXBdQOS+UTo7WTBEMa2R2CapHg665xsmtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT\
+            6/I5IhlJH7aGhyxXFvUK+DWNmoudF8NAco9/h9iaGNj8q2ethFkMLs91kzk2PAcDTW9gb54h4FRW\
+            yuXpoQIDAQAB";
+        let n = "ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrc\
+            S2mJPMEzP1Pt0Bm4d4QlL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGz\
+            jb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBYUsLA9e-KXBdQOS-UTo7WTBEMa2R2CapHg665xs\
+            mtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT6_I5IhlJH7aGhyxXFvUK-DWNmoudF8NAco9_h9iaGNj8\
+            q2ethFkMLs91kzk2PAcDTW9gb54h4FRWyuXpoQ";
+        assert_eq!(convert(spki), json!({ "kid": "k", "kty": "RSA", "n": n, "e": "AQAB" }));
+    }
+
+    /// RFC 7515, A.4, where y begins with a zero.
+    #[test]
+    fn a_published_coordinate_keeps_its_leading_zero() {
+        let spki = "MIGbMBAGByqGSM49AgEGBSuBBAAjA4GGAAQB6SkFDxJPxrxVx9U5M2Xfne9KsMIssleY+TTrBOPG\
+            uuNwGlenkQ6dgb82MVno68sVXWNJ9L22zPipTFxZx6rBAaQANKZEDjdnUNI3H9G9wsjztx0vTuXq\
+            NDLIFcyjFWD+XZOH7HdLVYOGMOXLv1qMvgqR3QBkxpmaH25uZ/rd7eTIyPY=";
+        let x = "AekpBQ8ST8a8VcfVOTNl353vSrDCLLJXmPk06wTjxrrjcBpXp5EOnYG_NjFZ6OvLFV1jSfS9tsz4\
+            qUxcWceqwQGk";
+        let y = "ADSmRA43Z1DSNx_RvcLI87cdL07l6jQyyBXMoxVg_l2Th-x3S1WDhjDly79ajL4Kkd0AZMaZmh9u\
+            bmf63e3kyMj2";
+        assert_eq!(
+            convert(spki),
+            json!({ "kid": "k", "kty": "EC", "crv": "P-521", "alg": "ES512", "x": x, "y": y })
+        );
+    }
+
+    /// RFC 8037, A.2.
+    #[test]
+    fn an_ed25519_key_is_published_as_an_octet_key_pair() {
+        let x = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
+        assert_eq!(
+            convert("MCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="),
+            json!({ "kid": "k", "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "x": x })
+        );
+    }
+
+    #[test]
+    fn each_curve_is_published_with_its_one_algorithm() {
+        for (curve, crv, alg) in [
+            (Curve::P256, "P-256", "ES256"),
+            (Curve::P384, "P-384", "ES384"),
+            (Curve::Secp256k1, "secp256k1", "ES256K"),
+        ] {
+            let spki = ecdsa::SigningKey::generate(curve).unwrap().public().to_spki();
+            let key = Jwk::from_spki("k", &spki).unwrap();
+            assert_eq!([key.crv, key.alg], [crv, alg]);
+            assert_eq!(Jwk::from_spki("k", &spki[1..]), None);
+        }
+    }
 }

@@ -1,0 +1,122 @@
+//! `conclave key public-key --jwks`: public keys as a JSON Web Key Set (RFC 7517).
+
+use std::path::Path;
+
+use conclave_agent::transit::KeyName;
+use conclave_client::{Client, ClientError};
+use conclave_inspect::calls::{
+    ACCESS_DENIED, NOT_FOUND, except, find_listed_alias, retry_throttled,
+};
+use conclave_kms::identity::Jwk;
+use conclave_kms::{AwsEnum, KeyUsage};
+use conclave_proto::v1::{GetPublicKeyRequest, GetPublicKeyResponse, KeyMetadata};
+use serde_json::{Value, json};
+
+use crate::app::App;
+use crate::error::CliError;
+use crate::files::{self, AtomicFile};
+use crate::key_arg::describe_key;
+
+/// The states of a version that somebody has taken out of use. In any other state, a version without
+/// a public key fails the command, because a smaller set would break valid tokens.
+const RETIRED_STATES: [&str; 4] =
+    ["Disabled", "PendingDeletion", "PendingReplicaDeletion", "PendingImport"];
+
+/// Writes nothing until every key is read.
+pub(super) async fn run(app: &App, names: &[String], out: Option<&Path>) -> Result<(), CliError> {
+    let client = app.client()?;
+    let keys = app.wait("waiting for the cluster", read_keys(app, &client, names)).await?;
+    let mut set = json!({ "keys": keys });
+    let text = format!("{set:#}");
+    let Some(path) = out else { return app.show_document(&set, &text) };
+    let mut file = AtomicFile::create(path, files::PUBLIC)?;
+    file.write(format!("{text}\n").as_bytes())?;
+    file.publish()?;
+    set["out"] = json!(path);
+    app.show(&set, |_| Ok(()))
+}
+
+/// The members of the set in the order of `names`, each once.
+async fn read_keys(app: &App, client: &Client, names: &[String]) -> Result<Vec<Value>, CliError> {
+    let mut keys = Vec::new();
+    for name in names {
+        for key_id in find_versions(app, client, name).await? {
+            let request = GetPublicKeyRequest { key_id, ..Default::default() };
+            let reply = retry_throttled(client, || client.get_public_key(request.clone())).await;
+            let reply = reply.map_err(|error| with_name(name, error.into()))?;
+            let key = to_jwk(name, &reply.value)?;
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
+    }
+    Ok(keys)
+}
+
+/// The keys that `name` stands for: the key itself, and the other enabled versions of a transit key.
+async fn find_versions(app: &App, client: &Client, name: &str) -> Result<Vec<String>, CliError> {
+    let (arn_prefix, alias) = name.split_at(name.find("alias/").unwrap_or(0));
+    let Some(transit) = KeyName::from_alias(alias) else { return Ok(vec![name.to_owned()]) };
+    let current = describe(client, name).await?;
+    if current.aliases.is_empty() {
+        app.report_warning(&format!(
+            "the account of {name} does not show its aliases, so the set lacks any older version of a transit key; name each version"
+        ));
+    }
+    let Some(latest) = transit.find_version_among(&current.aliases) else {
+        return Ok(vec![name.to_owned()]);
+    };
+    let mut arns = Vec::new();
+    for version in 1..latest {
+        let version_name = format!("{arn_prefix}{}", transit.version_alias(version));
+        if let Some(key) = describe_version(client, &version_name).await?
+            && !RETIRED_STATES.contains(&key.key_state.as_str())
+        {
+            arns.push(key.arn);
+        }
+    }
+    arns.push(current.arn);
+    Ok(arns)
+}
+
+/// `None` if the version is destroyed. A caller with rights to only some keys gets a denial for a
+/// missing alias too, so the list of aliases decides.
+async fn describe_version(client: &Client, alias: &str) -> Result<Option<KeyMetadata>, CliError> {
+    const HINT: &str = "Allow kms:DescribeKey and kms:GetPublicKey for each version. If this version is destroyed, allow kms:ListAliases, which tells a missing key from a forbidden one.";
+    match describe(client, alias).await {
+        Err(error) if error.name() == ACCESS_DENIED => {
+            match except(ACCESS_DENIED, find_listed_alias(client, alias).await)? {
+                Some(None) => Ok(None),
+                _ => Err(CliError::Hinted(Box::new(error), HINT)),
+            }
+        }
+        described => except(NOT_FOUND, described),
+    }
+}
+
+async fn describe(client: &Client, name: &str) -> Result<KeyMetadata, CliError> {
+    let described = retry_throttled(client, || describe_key(client, name)).await;
+    described.map_err(|error| with_name(name, error))
+}
+
+/// Adds the user's name for the key to a refusal, which has at most the key's ARN.
+fn with_name(name: &str, mut error: CliError) -> CliError {
+    if let CliError::Client(ClientError::Refused(refusal)) = &mut error {
+        refusal.message = format!("{name}: {}", refusal.message);
+    }
+    error
+}
+
+fn to_jwk(name: &str, key: &GetPublicKeyResponse) -> Result<Value, CliError> {
+    let (_, id) = key.key_id.rsplit_once('/').ok_or(CliError::Protocol("the ARN is malformed"))?;
+    let can_sign = key.key_usage == KeyUsage::SignVerify.name();
+    let Some(jwk) = Jwk::from_spki(id, &key.public_key).filter(|_| can_sign) else {
+        return Err(CliError::NotDone(format!(
+            "{name} cannot sign JWTs: it has the spec {} and the usage {}; name RSA, ECDSA or Ed25519 keys with the usage SIGN_VERIFY",
+            key.key_spec, key.key_usage
+        )));
+    };
+    let mut members = json!(jwk);
+    members["use"] = json!("sig");
+    Ok(members)
+}
