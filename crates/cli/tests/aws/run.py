@@ -11,7 +11,8 @@ import harness
 
 # The first module creates the keys for the later modules. The last module kills a node.
 MODULES = """keys usage names importing errors policies grants retries edge_cases malformed.hostile malformed.flood
-    encryption_sdk guide tools.command_line tools.terraform tools.mongodb tools.signatures tools.kubernetes""".split()
+    encryption_sdk guide tools.command_line tools.terraform tools.mongodb tools.signatures
+    examples.customer_keys examples.tokens tools.kubernetes""".split()
 
 began = time.monotonic()
 for name in sys.argv[1:] or MODULES:

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_prerequisites::has;
+use serde_json::{Value, json};
 
 use crate::harness::{Cluster, run};
 
@@ -20,7 +22,8 @@ fn path_of(example: &str) -> PathBuf {
 
 /// Cargo builds the examples of another crate only for the tests of the whole workspace.
 fn has_examples() -> bool {
-    let are_built = OUTPUTS.iter().all(|(name, _)| path_of(name).exists());
+    let mut names = OUTPUTS.iter().map(|(name, _)| *name).chain(["encrypt_field", "sign_token"]);
+    let are_built = names.all(|name| path_of(name).exists());
     has("`cargo build --workspace --examples`", are_built)
 }
 
@@ -45,6 +48,46 @@ fn the_examples_encrypt_and_sign() {
     for (name, expected) in OUTPUTS {
         assert_eq!(String::from_utf8(run(&mut example(name, &cluster))).unwrap(), expected);
     }
+}
+
+#[test]
+fn the_example_encrypts_fields_under_a_customers_key() {
+    if !has_examples() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    run(cluster.cli().args(["key", "create", "--alias", "customer-17"]));
+    assert_eq!(run(&mut example("encrypt_field", &cluster)), b"ada@example.com\n");
+
+    run(cluster.cli().args(["key", "disable", "customer-17"]));
+    assert_fails(&mut example("encrypt_field", &cluster), "is disabled");
+}
+
+#[test]
+fn the_example_signs_a_token_with_a_key_of_the_published_set() {
+    if !has_examples() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let command = |line: &str| {
+        let mut command = cluster.cli();
+        command.args(line.split(' ')).current_dir(cluster.dir.path());
+        command
+    };
+    run(&mut command("key create --alias tokens --spec ECC_NIST_P256 --usage SIGN_VERIFY"));
+    let set = run(&mut command("key public-key --jwks tokens"));
+    let set: Value = serde_json::from_slice(&set).unwrap();
+
+    let token = String::from_utf8(run(&mut example("sign_token", &cluster))).unwrap();
+    let (message, signature) = token.trim_end().rsplit_once('.').unwrap();
+    let header = URL_SAFE_NO_PAD.decode(message.split_once('.').unwrap().0).unwrap();
+    let header: Value = serde_json::from_slice(&header).unwrap();
+    assert_eq!(header, json!({ "alg": "ES256", "kid": set["keys"][0]["kid"] }));
+
+    fs::write(cluster.dir.path().join("message"), message).unwrap();
+    fs::write(cluster.dir.path().join("signature"), signature).unwrap();
+    let verify = "key verify tokens --algorithm ECDSA_SHA_256 --jwt --in message";
+    run(command(verify).args(["--signature", "signature"]));
 }
 
 #[test]

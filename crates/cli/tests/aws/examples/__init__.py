@@ -1,0 +1,1 @@
+"""The guides that show the programs of docs/examples."""
