@@ -71,6 +71,8 @@ pub fn read_typed_line() -> Result<Zeroizing<String>, InputError> {
 pub struct Input<'a> {
     path: PathBuf,
     reader: Box<dyn Read + Send + 'a>,
+    /// The size of a regular file when it was opened, or else 0.
+    expected_len: usize,
 }
 
 impl<'a> Input<'a> {
@@ -79,7 +81,10 @@ impl<'a> Input<'a> {
     /// # Errors
     /// If the system refuses.
     pub fn open(path: &Path) -> Result<Self, InputError> {
-        Ok(Self::from_reader(path, File::open(path).map_err(InputError::io(path))?))
+        let file = File::open(path).map_err(InputError::io(path))?;
+        let len = file.metadata().ok().filter(|it| it.is_file()).map_or(0, |it| it.len());
+        let expected_len = usize::try_from(len).unwrap_or(usize::MAX);
+        Ok(Self { expected_len, ..Self::from_reader(path, file) })
     }
 
     /// Opens a secret. Group access is allowed, because orchestrators use groups to mount secrets.
@@ -109,7 +114,7 @@ impl<'a> Input<'a> {
 
     /// Wraps a source that the caller has opened, for example to check the owner of a file.
     pub fn from_reader(path: &Path, reader: impl Read + Send + 'a) -> Self {
-        Self { path: path.to_owned(), reader: Box::new(reader) }
+        Self { path: path.to_owned(), reader: Box::new(reader), expected_len: 0 }
     }
 
     /// The name for messages.
@@ -122,6 +127,10 @@ impl<'a> Input<'a> {
     /// # Errors
     /// If the input cannot be read, or exceeds `limit`.
     pub fn bytes(mut self, limit: Limit) -> Result<Zeroizing<Vec<u8>>, InputError> {
+        // A file under /sys claims the size of a page, whatever its content.
+        if self.expected_len > BUFFER_BYTES_MIN {
+            limit.check(&self.path, self.expected_len)?;
+        }
         let bytes = self.read_up_to(&[], limit.bytes_max + 1)?;
         limit.check(&self.path, bytes.len())?;
         Ok(bytes)
@@ -204,7 +213,9 @@ impl<'a> Input<'a> {
     fn read_up_to(&mut self, start: &[u8], len: usize) -> Result<Zeroizing<Vec<u8>>, InputError> {
         let mut bytes = Zeroizing::new(start.to_vec());
         while bytes.len() < len {
-            let capacity = (8 * bytes.len()).max(BUFFER_BYTES_MIN).min(len);
+            // One more byte than expected shows the end.
+            let expected = self.expected_len.saturating_add(1);
+            let capacity = (8 * bytes.len()).max(BUFFER_BYTES_MIN).max(expected).min(len);
             let mut larger = Zeroizing::new(Vec::with_capacity(capacity));
             larger.extend_from_slice(&bytes);
             let mut next = (&mut self.reader).take((capacity - bytes.len()) as u64);

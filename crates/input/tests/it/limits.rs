@@ -25,6 +25,17 @@ fn an_endless_input_is_refused_with_its_limit() {
 }
 
 #[test]
+fn the_size_of_a_file_decides_on_the_buffer_and_on_a_refusal() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let limit = Limit::new("a large test", 1 << 30);
+    file.as_file().set_len(600_000).unwrap();
+    let bytes = read_bytes(file.path(), limit).unwrap();
+    assert_eq!((bytes.len(), bytes.capacity()), (600_000, 600_001));
+    file.as_file().set_len((1 << 30) + 1).unwrap();
+    assert!(matches!(read_bytes(file.path(), limit), Err(InputError::TooLarge { .. })));
+}
+
+#[test]
 fn a_long_line_is_named_and_the_next_lines_follow() {
     let text = format!("a\n\n{}\nb", "x".repeat(LIMIT.bytes_max));
     let mut lines = Input::from_reader(Path::new("log"), text.as_bytes()).lines(LIMIT).unwrap();
