@@ -14,6 +14,9 @@ use crate::location::Location;
 use crate::neighbours::{NODE_WAIT_MAX, archive_neighbour};
 use crate::storage::{ObjectReader, Storage, blocking, find_absence};
 
+/// An oversized file is cut off here. Its start shows its format, and fails every verification.
+const OVERSIZED_START_BYTES: u64 = 8;
+
 /// An open archive. It has no way to delete a file.
 #[derive(Clone, Debug)]
 pub struct ArchiveStore {
@@ -36,8 +39,7 @@ impl ArchiveStore {
     async fn read_opened(&self, opened: io::Result<(ObjectReader, u64)>) -> Result<Stored, Outage> {
         let read = async {
             let (reader, bytes) = opened?;
-            // An oversized file is cut off, and so fails its verification.
-            let bytes = bytes.min(FILE_BYTES_MAX);
+            let bytes = if bytes > FILE_BYTES_MAX { OVERSIZED_START_BYTES } else { bytes };
             let mut content = Vec::with_capacity(bytes as usize);
             reader.take(bytes).read_to_end(&mut content).await?;
             Ok(content)
@@ -101,5 +103,21 @@ impl ArchiveFiles for ArchiveStore {
 impl fmt::Display for ArchiveStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.location.to_string().trim_end_matches('/'))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_start_of_an_oversized_file_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = std::fs::File::create(dir.path().join("large")).unwrap();
+        file.set_len(FILE_BYTES_MAX + 1).unwrap();
+        let location = Location::Folder(dir.path().to_owned());
+        let store = ArchiveStore::connect(&location, false).await.unwrap();
+        let content = store.read("large").await.unwrap().unwrap();
+        assert_eq!(content.len() as u64, OVERSIZED_START_BYTES);
     }
 }

@@ -283,7 +283,7 @@ impl Repository {
         if bytes > bytes_max {
             return Err(Defect::altered(object, format!("{bytes} bytes are too many")));
         }
-        let mut content = Vec::new();
+        let mut content = Vec::with_capacity(bytes as usize);
         let read = reader.read_to_end(&mut content).await;
         read.map_err(|error| describe_failure(object, &error))?;
         Ok(content)

@@ -51,7 +51,7 @@ pub fn day_folder(folder: &str, time_ms: u64) -> String {
 pub enum ArchiveDefect {
     #[error("is missing")]
     Missing,
-    #[error("is damaged: it is no complete gzip file within the size limit")]
+    #[error("is damaged: it is no complete gzip file within the limit of {} bytes", FILE_BYTES_MAX)]
     Compression,
     #[error("is damaged: it cannot be decoded")]
     Malformed,

@@ -1,8 +1,9 @@
 //! The signed summary of a file.
 
 use std::collections::BTreeSet;
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use conclave_crypto::SigningKey;
 use conclave_crypto::sha256;
 use conclave_proto::audit::{
@@ -10,6 +11,7 @@ use conclave_proto::audit::{
 };
 use flate2::bufread::{GzEncoder, MultiGzDecoder};
 use prost::Message;
+use prost::bytes::Bytes;
 
 use super::file::{FileFacts, LEVEL};
 use super::link::{ActionFilter, Link};
@@ -20,6 +22,8 @@ use crate::{Checkpoint, Head, VerifierKey};
 const FORMAT: u32 = 1;
 /// A checkpoint has no zero byte, so the two kinds of signatures cannot be confused.
 const SIGNATURE_LABEL: &[u8] = b"conclave/audit/summary/v1\0";
+/// A larger summary is decompressed twice, and takes memory only after it has passed the first time.
+const ONE_PASS_BYTES_MAX: usize = 8 << 20;
 
 /// An authentic summary: a trusted link or the auditor's key has vouched for it.
 #[derive(Clone, Debug)]
@@ -34,6 +38,15 @@ pub struct Summary {
     pub extract: ArchiveExtract,
     /// The days after which files of entries expire, if the writer's configuration has stated that.
     pub expires_days: Option<u32>,
+}
+
+/// A [`SignedArchiveSummary`] that shares the buffer from which it was decoded.
+#[derive(Message)]
+struct SignedView {
+    #[prost(bytes = "bytes", tag = "1")]
+    summary: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    signature: Bytes,
 }
 
 impl Summary {
@@ -71,10 +84,7 @@ impl Summary {
 
     /// Opens the compressed summary that a trusted `link` names.
     pub fn open(compressed: &[u8], link: &Link) -> Result<Self, ArchiveDefect> {
-        let content = decompress(compressed)?;
-        if sha256(&[&content]) != link.sha256 {
-            return Err(ArchiveDefect::Digest);
-        }
+        let content = decompress(compressed, Some(link.sha256.as_slice()))?;
         Some(Self::parse(&content)?)
             .filter(|summary| summary.link == *link)
             .ok_or(ArchiveDefect::FalseSummary)
@@ -85,9 +95,8 @@ impl Summary {
         compressed: &[u8],
         key: &VerifierKey,
     ) -> Result<Option<Self>, ArchiveDefect> {
-        let content = decompress(compressed)?;
-        let signed =
-            SignedArchiveSummary::decode(&*content).map_err(|_| ArchiveDefect::Malformed)?;
+        let content = Bytes::from(decompress(compressed, None)?);
+        let signed = SignedView::decode(content.clone()).map_err(|_| ArchiveDefect::Malformed)?;
         let is_signed =
             key.key().verify(&signed_message(&signed.summary), &signed.signature).is_ok();
         is_signed.then(|| Self::parse(&content)).transpose()
@@ -167,10 +176,54 @@ fn signed_message(summary: &[u8]) -> Vec<u8> {
     [SIGNATURE_LABEL, &sha256(&[summary])].concat()
 }
 
-fn decompress(compressed: &[u8]) -> Result<Vec<u8>, ArchiveDefect> {
+/// The content, which must have the `expected` digest if one is given.
+fn decompress(compressed: &[u8], expected: Option<&[u8]>) -> Result<Vec<u8>, ArchiveDefect> {
+    let mut decoder = BufReader::new(MultiGzDecoder::new(compressed).take(FILE_BYTES_MAX));
+    let mut digest = Context::new(&SHA256);
     let mut content = Vec::new();
-    match MultiGzDecoder::new(compressed).take(FILE_BYTES_MAX).read_to_end(&mut content) {
-        Ok(bytes) if (bytes as u64) < FILE_BYTES_MAX => Ok(content),
-        _ => Err(ArchiveDefect::Compression),
+    let mut len = 0;
+    loop {
+        let chunk = decoder.fill_buf().map_err(|_| ArchiveDefect::Compression)?;
+        let chunk_len = chunk.len();
+        if chunk_len == 0 {
+            break;
+        }
+        digest.update(chunk);
+        len += chunk_len;
+        if len <= ONE_PASS_BYTES_MAX {
+            content.extend_from_slice(chunk);
+        }
+        decoder.consume(chunk_len);
+    }
+    if len as u64 == FILE_BYTES_MAX {
+        return Err(ArchiveDefect::Compression);
+    }
+    let digest = digest.finish();
+    if expected.is_some_and(|expected| expected != digest.as_ref()) {
+        return Err(ArchiveDefect::Digest);
+    }
+    if len > content.len() {
+        content = vec![0; len];
+        let read = MultiGzDecoder::new(compressed).read_exact(&mut content);
+        read.map_err(|_| ArchiveDefect::Compression)?;
+    }
+    Ok(content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_summary_is_checked_first_and_gets_an_exact_buffer() {
+        let content = b"summary".repeat(ONE_PASS_BYTES_MAX / 7 + 1);
+        let mut compressed = Vec::new();
+        GzEncoder::new(content.as_slice(), LEVEL).read_to_end(&mut compressed).unwrap();
+        let digest = sha256(&[&content]);
+        let read = decompress(&compressed, Some(digest.as_slice())).unwrap();
+        assert!(read == content);
+        assert_eq!(read.capacity(), content.len());
+        let other = [0_u8; 32];
+        assert_eq!(decompress(&compressed, Some(other.as_slice())), Err(ArchiveDefect::Digest));
     }
 }
