@@ -116,6 +116,8 @@ pub fn diff(old: &str, new: &str) -> String {
         }
         was_shown = is_shown;
     }
+    // A plan keeps a diff for each step.
+    text.shrink_to_fit();
     text
 }
 

@@ -89,8 +89,8 @@ pub fn try_plan(
         if std::mem::take(&mut key.imported) && key.rotation_days.is_some() {
             return Err(InvalidPlan(format!("key {alias}: an imported key has no rotation_days")));
         }
-        let policy = key.policy_text.as_deref().map(|text| Policy::parse(text, PolicyKind::Key));
-        account = account.or_else(|| first_account(&policy?.ok()?));
+        let text = key.policy_text.as_deref();
+        account = account.or_else(|| first_account(&Policy::parse(text?, PolicyKind::Key).ok()?));
     }
     let empty = Model {
         trusts: [].into(),

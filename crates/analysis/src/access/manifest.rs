@@ -65,9 +65,9 @@ pub struct KeyTable {
     /// Without the identifying alias.
     pub aliases: Vec<String>,
     pub policy: Option<PathBuf>,
-    /// The content of the file `policy`.
+    /// The content of the file `policy`, which many keys may share.
     #[serde(skip)]
-    pub policy_text: Option<String>,
+    pub policy_text: Option<Arc<str>>,
 }
 
 /// A checked rule of a file, whose keys still have names instead of ids.

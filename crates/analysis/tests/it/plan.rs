@@ -1,5 +1,7 @@
 //! The names under which a plan finds its keys.
 
+use std::sync::Arc;
+
 use conclave_analysis::access::{KeyTable, Manifest, Model, Plan};
 use conclave_proto::v1;
 use conclave_test_domain::TestDomain;
@@ -60,4 +62,16 @@ fn a_key_that_is_loaded_again_loses_only_its_own_aliases() {
     assert_eq!(arn_of(&model, &first.key_id), Some(first.arn.as_str()));
     assert_eq!(arn_of(&model, "alias/moved"), Some(second.arn.as_str()));
     assert_eq!(arn_of(&model, "alias/deleted"), None);
+}
+
+#[test]
+fn new_keys_share_their_policy_and_follow_each_other_in_the_model() {
+    let aliases = Vec::from_iter((0..300).map(|number| format!("alias/k{number:03}")));
+    let keys = aliases.iter().map(|alias| (alias.clone(), KeyTable::default())).collect();
+    let manifest = Manifest { keys, ..Manifest::default() };
+    let planned = Plan::new(&read_model(&TestDomain::default()), &manifest, false).unwrap().model;
+
+    assert!(planned.keys.values().flat_map(|key| &key.metadata.aliases).eq(&aliases));
+    let first = &planned.key(&aliases[0]).unwrap().policy;
+    assert!(planned.keys.values().all(|key| Arc::ptr_eq(&key.policy, first)));
 }

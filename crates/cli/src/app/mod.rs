@@ -11,6 +11,7 @@ mod signals;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{
+    fmt::Display,
     future::Future,
     io::{self, IsTerminal, Write},
     path::PathBuf,
@@ -387,10 +388,16 @@ impl App {
 
     /// Prints text that the user reviews before a change. With JSON output, the text goes to
     /// stderr, and only if a question follows.
-    pub(crate) fn show_for_review(&self, text: &str, will_ask: bool) -> Result<(), CliError> {
+    pub(crate) fn show_for_review(
+        &self,
+        text: &(impl Display + ?Sized),
+        will_ask: bool,
+    ) -> Result<(), CliError> {
         match self.output() {
             Format::Table => return self.show(&(), |out| write!(out, "{text}")),
-            Format::Json if will_ask && io::stdin().is_terminal() => self.print_note(text),
+            Format::Json if will_ask && io::stdin().is_terminal() => {
+                self.print_note(&text.to_string())
+            }
             Format::Json => {}
         }
         Ok(())

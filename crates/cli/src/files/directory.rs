@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use conclave_input::{Limit, read_text};
 use conclave_policy::{Policy, PolicyKind};
@@ -39,7 +40,7 @@ pub(crate) fn read_toml_files(dir: &Path) -> Result<Vec<(PathBuf, String)>, CliE
 pub(crate) struct PolicyFiles<'a> {
     dir: &'a Path,
     /// By path, and by whether the text was checked as a key policy.
-    valid: BTreeMap<(PathBuf, bool), String>,
+    valid: BTreeMap<(PathBuf, bool), Arc<str>>,
     bytes: usize,
 }
 
@@ -49,18 +50,18 @@ impl<'a> PolicyFiles<'a> {
     }
 
     /// Returns the text of a valid policy.
-    pub(crate) fn read(&mut self, path: &Path, kind: PolicyKind) -> Result<String, CliError> {
+    pub(crate) fn read(&mut self, path: &Path, kind: PolicyKind) -> Result<Arc<str>, CliError> {
         let key = (path.to_owned(), kind == PolicyKind::Key);
         if !self.valid.contains_key(&key) {
             let text = printed::read_policy(Some(path))?;
             Policy::parse(&text, kind)
                 .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
-            self.valid.insert(key.clone(), text);
+            self.valid.insert(key.clone(), text.into());
         }
         let text = &self.valid[&key];
         self.bytes += text.len();
         let limit = Limit::new("the policies of all keys and roles", POLICIES_BYTES_MAX);
         limit.with_hint(HINT).check(self.dir, self.bytes)?;
-        Ok(text.clone())
+        Ok(Arc::clone(text))
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the access configuration of the cluster into a [`Model`].
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -18,6 +18,7 @@ use conclave_kms::{
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::{CertificateState, Feature};
 use conclave_proto::{record, v1};
+use futures::future::join_all;
 
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, retry_throttled},
@@ -25,6 +26,9 @@ use crate::{
     error::InspectError,
     pages::all_pages,
 };
+
+/// Each call waits for its audit entry, and concurrent calls share one commit.
+const CONCURRENT_KEYS: usize = 8;
 
 /// Reads the `required` parts, the other parts if the caller's roles allow, and the folder's keys.
 pub async fn load(
@@ -73,19 +77,46 @@ pub async fn load(
         model.principals.extend(all.into_iter().map(|info| (info.name.clone(), info)));
         model.known.principals = true;
     }
-    let replicas = manifest.keys.values().filter_map(|table| table.replica_of.as_ref());
-    let names: Vec<_> = manifest.aliases().chain(replicas).collect();
-    for name in names {
-        if model.key(name).is_none()
-            && let Some(mut key) = except(NOT_FOUND, load_key(client, name).await)?
-        {
-            let request = v1::GetKeyRotationStatusRequest { key_id: key.metadata.arn.clone() };
-            let call = || client.get_key_rotation_status(request.clone());
-            key.rotation_days = retry_throttled(client, call).await?.value.rotation_period_in_days;
+    load_declared_keys(client, manifest, &mut model).await?;
+    Ok(model)
+}
+
+/// Adds the existing keys that the names in `manifest` lead to.
+async fn load_declared_keys(
+    client: &Client,
+    manifest: &Manifest,
+    model: &mut Model,
+) -> Result<(), InspectError> {
+    // The identifying aliases come first, so that most other names need no call.
+    let mut names = Vec::from_iter(manifest.keys.keys());
+    for table in manifest.keys.values() {
+        names.extend(&table.aliases);
+        names.extend(&table.replica_of);
+    }
+    // Keys with the same text share one parsed policy, which is many times larger than the text.
+    let mut policies = HashMap::<String, Arc<Policy>>::new();
+    for chunk in names.chunks(CONCURRENT_KEYS) {
+        let mut reads = Vec::new();
+        for name in chunk {
+            if model.key(name).is_none() {
+                reads.push(load_key_with_rotation(client, name));
+            }
+        }
+        for read in join_all(reads).await {
+            let Some(mut key) = read? else { continue };
+            key.policy = Arc::clone(policies.entry(key.policy_text.clone()).or_insert(key.policy));
             model.keys.insert(key.metadata.arn.clone(), key);
         }
     }
-    Ok(model)
+    Ok(())
+}
+
+async fn load_key_with_rotation(client: &Client, name: &str) -> Result<Option<Key>, InspectError> {
+    let Some(mut key) = except(NOT_FOUND, load_key(client, name).await)? else { return Ok(None) };
+    let request = v1::GetKeyRotationStatusRequest { key_id: key.metadata.arn.clone() };
+    let call = || client.get_key_rotation_status(request.clone());
+    key.rotation_days = retry_throttled(client, call).await?.value.rotation_period_in_days;
+    Ok(Some(key))
 }
 
 /// Reads everything that decides who can use a key, except the keys. Reads the open enrolment tokens

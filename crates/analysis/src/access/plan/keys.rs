@@ -2,7 +2,7 @@
 //! properties, because the new policy may forbid those changes.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, hash_map::Entry},
     sync::Arc,
 };
 
@@ -78,6 +78,9 @@ impl Plan {
             self.point_alias(subject, alias, arn)?;
         }
         self.put_tags(subject, &old.metadata, &table.tags)?;
+        if old.policy_text == new.policy_text {
+            return Ok(());
+        }
         let (old_policy, new_policy) = (canonical(&old.policy_text), canonical(&new.policy_text));
         if old_policy != new_policy {
             for v1::GrantListEntry { grantee_principal, operations, issuer, .. } in &old.grants {
@@ -114,14 +117,22 @@ impl Plan {
     }
 
     /// The key as CreateKey would create the key, with a made-up id.
-    fn new_key(&self, alias: &str, table: &KeyTable) -> Result<Key, String> {
+    fn new_key(&mut self, alias: &str, table: &KeyTable) -> Result<Key, String> {
         let domain = &self.model.domain;
-        let policy_text = table.policy_text.clone().unwrap_or_else(|| default_key_policy(domain));
-        let policy = Policy::parse(&policy_text, PolicyKind::Key)
-            .and_then(|policy| self.model.check_accounts(&policy).map(|()| Arc::new(policy)))
-            .map_err(|error| error.to_string())?;
+        let policy_text =
+            table.policy_text.as_deref().map_or_else(|| default_key_policy(domain), str::to_owned);
+        let policy = match self.key_policies.entry(table.policy_text.clone()) {
+            Entry::Occupied(known) => Arc::clone(known.get()),
+            Entry::Vacant(unknown) => {
+                let policy = Policy::parse(&policy_text, PolicyKind::Key)
+                    .and_then(|policy| self.model.check_accounts(&policy).map(|()| policy))
+                    .map_err(|error| error.to_string())?;
+                Arc::clone(unknown.insert(Arc::new(policy)))
+            }
+        };
+        let id = made_up_id(self.id_base, self.model.keys.len(), table.multi_region);
         let metadata = v1::KeyMetadata {
-            arn: domain.key_arn(made_up_id(table.multi_region)),
+            arn: domain.key_arn(id),
             multi_region: table.multi_region,
             key_spec: table.spec.as_deref().unwrap_or("SYMMETRIC_DEFAULT").to_owned(),
             key_usage: table.usage.as_deref().unwrap_or("ENCRYPT_DECRYPT").to_owned(),
@@ -151,7 +162,7 @@ impl Plan {
     ) -> Result<Key, InvalidPlan> {
         let v1::KeyMetadata { arn, key_spec, key_usage, description, tags, aliases, .. } =
             key.metadata.clone();
-        let policy = table.policy_text.clone().unwrap_or_default();
+        let policy = table.policy_text.as_deref().unwrap_or_default().to_owned();
         let text = [
             format!("{key_spec} {key_usage}\n"),
             if table.multi_region { "multi-region\n" } else { "" }.to_owned(),
@@ -300,12 +311,16 @@ fn changes_rotation(old: &Key, table: &KeyTable) -> bool {
     table.replica_of.is_none() && old.rotation_days != table.rotation_days
 }
 
-/// A random id of the right kind, because a policy can match the prefix of a multi-region key.
-fn made_up_id(is_multi_region: bool) -> KeyId {
-    let random = Uuid::new_v4().into_bytes();
+/// An id of the right kind, because a policy can match the prefix of a multi-region key.
+///
+/// The ids ascend with `number`, so that each pass over the new keys reads the model in order.
+/// With random ids, most lookups in a large plan would miss the processor's cache.
+fn made_up_id(base: Uuid, number: usize, is_multi_region: bool) -> KeyId {
+    let mut bytes = base.into_bytes();
+    bytes[12..].copy_from_slice(&(number as u32).to_be_bytes());
     // The id of a multi-region key is a UUID of the custom version.
-    let custom = uuid::Builder::from_custom_bytes(random).into_uuid().into_bytes();
-    KeyId::new(if is_multi_region { custom } else { random })
+    let custom = uuid::Builder::from_custom_bytes(bytes).into_uuid().into_bytes();
+    KeyId::new(if is_multi_region { custom } else { bytes })
 }
 
 fn to_tags(tags: &BTreeMap<String, String>) -> Vec<v1::Tag> {

@@ -10,12 +10,14 @@ pub(super) mod residency;
 pub(super) mod trusts;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
 use conclave_kms::access::{Role, Settings};
+use conclave_policy::Policy;
 use conclave_proto::v1;
+use uuid::Uuid;
 
 use super::{
     across::warnings_before_write,
@@ -44,6 +46,10 @@ pub struct Plan {
     pub drift: Vec<String>,
     /// The steps that give subjects rights, as their approvers see them.
     pub widenings: Vec<v1::PlannedStep>,
+    /// The checked key policies by their text, so that keys share them. `None` is the default policy.
+    key_policies: HashMap<Option<Arc<str>>, Arc<Policy>>,
+    /// The random part of the ids of new keys.
+    id_base: Uuid,
 }
 
 impl Plan {
@@ -59,6 +65,8 @@ impl Plan {
             warnings: Vec::new(),
             drift: Vec::new(),
             widenings: Vec::new(),
+            key_policies: HashMap::new(),
+            id_base: Uuid::new_v4(),
         };
         if prune {
             // The approvers must still approve the new settings.

@@ -63,7 +63,7 @@ impl Plan {
             if key.key_state == "Disabled" {
                 return Err(invalid(subject, "a disabled key cannot be replicated".to_owned()));
             }
-            let policy = table.policy_text.clone().unwrap_or_default();
+            let policy = table.policy_text.as_deref().unwrap_or_default().to_owned();
             let text = [
                 format!("replica in {name}\n"),
                 description_text(&table.description),

@@ -1,6 +1,6 @@
 //! `conclave apply`: makes the cluster match a directory of files.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, fmt, mem, path::PathBuf};
 
 use clap::Args;
 use conclave_analysis::access::{Call, Kinds, Manifest, Model, Plan, ReplayReport, Step};
@@ -10,6 +10,7 @@ use conclave_inspect::access::{list_violations, load, load_links, load_rules};
 use conclave_inspect::calls::{ACCESS_DENIED, except, retry_throttled};
 use conclave_kms::residency::{Loosening, RuleChange, Rules};
 use conclave_proto::v1::{ListIssuersRequest, ResidencyViolation};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{manifest::read_manifest, replay::replay, step::send};
@@ -21,6 +22,8 @@ use crate::{
 
 /// The text lists this many violations of residency rules, and JSON lists all.
 const VIOLATIONS_SHOWN_MAX: usize = 20;
+/// Likewise for obstacles, of which a missing right causes one in each step.
+const OBSTACLES_SHOWN_MAX: usize = 100;
 const REPLAY_DAYS: u64 = 90;
 
 #[derive(Debug, Args)]
@@ -63,6 +66,24 @@ struct RulesReview {
     warnings: Vec<String>,
 }
 
+/// Borrows the lists that grow with the plan, because a tree of values would take more memory than
+/// the plan itself.
+#[derive(Serialize)]
+struct PlanJson<'a> {
+    changes: Vec<ChangeJson<'a>>,
+    obstacles: &'a [String],
+    warnings: &'a [String],
+    #[serde(flatten)]
+    rest: Value,
+}
+
+#[derive(Serialize)]
+struct ChangeJson<'a> {
+    operation: &'a str,
+    subject: &'a str,
+    diff: &'a str,
+}
+
 pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     let manifest = read_manifest(&args.dir)?;
     let client = app.client_without_request_id()?;
@@ -71,6 +92,7 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     let planning = plan_rules(&client, &current, &manifest, args.prune, &mut plan);
     let RulesReview { rules, to_approve, violations, warnings } =
         app.wait("reading the residency rules", planning).await?;
+    drop(manifest);
     if plan.has_replications()
         && let Some(links) = app.wait("reading the links", load_links(&client, &current)).await?
     {
@@ -85,10 +107,14 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
         let heading = current.account.heading();
         return app.show(&json, |out| writeln!(out, "{heading}{text}no changes"));
     }
-    let report = app.wait("replaying", try_replay(app, &client, current, &plan)).await?;
+    // Only the replay still needs the planned keys.
+    let keys = mem::take(&mut plan.model.keys);
+    let planned = Model { keys, ..plan.model.clone() };
+    let report = app.wait("replaying", try_replay(app, &client, current, planned, &plan)).await?;
     let refusal = refusal(&plan, report.as_ref(), args);
     let will_apply = !args.plan && refusal.is_none();
-    app.show_for_review(&to_text(&plan, &violations, report.as_ref()), will_apply && !args.yes)?;
+    let text = fmt::from_fn(|out| write_text(out, &plan, &violations, report.as_ref()));
+    app.show_for_review(&text, will_apply && !args.yes)?;
     if will_apply {
         if !args.yes {
             app.confirm("Apply this plan?")?;
@@ -182,6 +208,7 @@ async fn try_replay(
     app: &App,
     client: &Client,
     current: Model,
+    planned: Model,
     plan: &Plan,
 ) -> Result<Option<ReplayReport>, CliError> {
     let may_read = current.denial_of_caller("conclave:ListAudit", "*").is_none();
@@ -190,15 +217,18 @@ async fn try_replay(
     }
     let since_ms = now_ms().saturating_sub(REPLAY_DAYS * DAY_MS);
     let source = app.audit_source(client).await?;
-    except(ACCESS_DENIED, replay(&source, current, plan.model.clone(), since_ms).await)
+    except(ACCESS_DENIED, replay(&source, current, planned, since_ms).await)
 }
 
 fn refusal(plan: &Plan, report: Option<&ReplayReport>, args: &ApplyArgs) -> Option<String> {
     if !plan.obstacles.is_empty() {
-        return Some(format!(
-            "you cannot apply this plan.\n{}",
-            indented(&plan.obstacles.join("\n")).trim_end()
-        ));
+        let (shown, others) =
+            plan.obstacles.split_at(plan.obstacles.len().min(OBSTACLES_SHOWN_MAX));
+        let mut text = shown.join("\n");
+        if !others.is_empty() {
+            text += &format!("\n{} more obstacles; --output json lists all", others.len());
+        }
+        return Some(format!("you cannot apply this plan.\n{}", indented(&text).trim_end()));
     }
     let breakage = report?.breakage().filter(|_| !args.allow_breaking)?;
     Some(format!("{breakage}; correct the files, or give --allow-breaking"))
@@ -251,46 +281,47 @@ fn violations_text(violations: &[ResidencyViolation]) -> String {
     text
 }
 
-fn to_text(
+fn write_text(
+    out: &mut fmt::Formatter<'_>,
     plan: &Plan,
     violations: &[ResidencyViolation],
     report: Option<&ReplayReport>,
-) -> String {
-    let mut text = plan.model.account.heading();
+) -> fmt::Result {
+    out.write_str(&plan.model.account.heading())?;
     for (operation, Step { subject, diff, .. }) in &plan.steps {
-        text += &format!("{subject}: {operation}\n{}\n", indented(diff));
+        writeln!(out, "{subject}: {operation}\n{}", indented(diff))?;
     }
-    text += &warnings_text(&plan.warnings);
-    text += &violations_text(violations);
+    for warning in &plan.warnings {
+        writeln!(out, "warning: {warning}")?;
+    }
+    out.write_str(&violations_text(violations))?;
     match report {
-        Some(report) => text + &report.to_text(),
-        None if plan.obstacles.is_empty() => {
-            text + "Past requests were not replayed, because a replay needs the rights of an auditor.\n"
-        }
-        None => text,
+        Some(report) => out.write_str(&report.to_text()),
+        None if plan.obstacles.is_empty() => out.write_str(
+            "Past requests were not replayed, because a replay needs the rights of an auditor.\n",
+        ),
+        None => Ok(()),
     }
 }
 
-fn to_json(
-    plan: &Plan,
+fn to_json<'a>(
+    plan: &'a Plan,
     violations: &[ResidencyViolation],
     report: Option<&ReplayReport>,
     is_applied: bool,
-) -> Value {
-    let changes = plan.steps.iter().map(|(operation, Step { subject, diff, .. })| {
-        json!({ "operation": operation, "subject": subject, "diff": diff })
-    });
+) -> PlanJson<'a> {
+    let mut changes = Vec::with_capacity(plan.steps.len());
+    for (operation, Step { subject, diff, .. }) in &plan.steps {
+        changes.push(ChangeJson { operation, subject, diff });
+    }
     let violations = violations
         .iter()
         .map(|it| json!({ "key_id": it.key_id, "rules": it.rules, "copies": it.copies }));
-    let mut json = json!({
-        "changes": changes.collect::<Value>(),
-        "obstacles": plan.obstacles,
-        "warnings": plan.warnings,
+    let mut rest = json!({
         "violations": violations.collect::<Value>(),
         "replay": report.map(ReplayReport::to_json),
         "applied": is_applied,
     });
-    plan.model.account.add_to(&mut json);
-    json
+    plan.model.account.add_to(&mut rest);
+    PlanJson { changes, obstacles: &plan.obstacles, warnings: &plan.warnings, rest }
 }

@@ -15,7 +15,7 @@ use conclave_policy::PolicyKind;
 use conclave_proto::v1;
 use serde::Deserialize;
 
-use super::{residency::RuleTable, schedule::ScheduleArgs};
+use super::{budget::Budget, residency::RuleTable, schedule::ScheduleArgs};
 use crate::commands::identity::trust::DURATION_DEFAULT;
 use crate::{
     error::CliError,
@@ -75,8 +75,9 @@ pub(super) fn read_manifest(dir: &Path) -> Result<Manifest, CliError> {
     }
     let mut manifest = Manifest::default();
     let mut policy_files = PolicyFiles::new(dir);
+    let mut budget = Budget::new(dir);
     for (path, text) in files {
-        add_file(&mut manifest, &path, &text, &mut policy_files)?;
+        add_file(&mut manifest, &path, &text, &mut policy_files, &mut budget)?;
     }
     let mut seen = BTreeSet::new();
     if let Some(alias) = manifest.aliases().find(|alias| !seen.insert(*alias)) {
@@ -90,7 +91,9 @@ fn add_file(
     path: &Path,
     text: &str,
     policy_files: &mut PolicyFiles<'_>,
+    budget: &mut Budget<'_>,
 ) -> Result<(), CliError> {
+    budget.add_file(path, text)?;
     let file: TomlFile = parse_toml(text)
         .map_err(|error| invalid(path, error + &quoting_hint(text).unwrap_or_default()))?;
     let dir = path.parent().unwrap_or(path);
@@ -110,7 +113,14 @@ fn add_file(
             return Err(invalid(path, format!("the role {name} is built in; choose another name")));
         }
         let files = policies.iter().map(|file| dir.join(file));
-        let policies = name_policies(files, |file| policy_files.read(file, PolicyKind::Identity))?;
+        let trust_count = trusts.as_ref().map_or(0, Vec::len);
+        let policies = name_policies(files, |file| {
+            let text = policy_files.read(file, PolicyKind::Identity)?;
+            budget.add_role_policy(&text, trust_count)?;
+            Ok(text.to_string())
+        })?;
+        let claims = trusts.iter().flatten().map(|trust| trust.claims.len()).sum();
+        budget.add_role(trust_count, claims)?;
         let role = Role::parse(v1::RoleInfo {
             name: name.clone(),
             description,
@@ -126,6 +136,7 @@ fn add_file(
         }
     }
     for (name, principal) in file.principals.unwrap_or_default() {
+        budget.add_principal(&principal)?;
         once(manifest.principals.insert(name.clone(), principal).is_none(), &name)?;
     }
     for (mut name, mut key) in file.keys.unwrap_or_default() {
@@ -137,12 +148,14 @@ fn add_file(
         if let Some(file) = &key.policy {
             key.policy_text = Some(policy_files.read(&dir.join(file), PolicyKind::Key)?);
         }
+        budget.add_key(&key)?;
         once(manifest.keys.insert(name.clone(), key).is_none(), &name)?;
     }
     if let Some(tables) = file.residency {
         let rules = manifest.residency.get_or_insert_default();
         for (name, table) in tables {
             let rule = table.parse(&name).map_err(|error| invalid(path, error))?;
+            budget.add_rule(&rule)?;
             once(rules.insert(name.clone(), rule).is_none(), &name)?;
         }
     }

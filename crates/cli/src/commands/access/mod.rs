@@ -6,6 +6,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod approval;
+mod budget;
 mod manifest;
 pub(crate) mod mfa;
 pub(crate) mod policy;

@@ -14,7 +14,7 @@ const POLICY: &str = "{\"Version\": \"2012-10-17\",\n\"Statement\": {\"Effect\":
 const AUDIT_KEY: &str = "PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW";
 
 /// A command and the limit in its refusal. `@` is an endless file, and so is standard input.
-const ENDLESS: [(&str, usize); 35] = [
+const ENDLESS: [(&str, usize); 37] = [
     ("server --check --config @", 1 << 20),
     ("dev --node-config @", 1 << 20),
     ("cluster configure --in @", 64 << 10),
@@ -34,6 +34,8 @@ const ENDLESS: [(&str, usize); 35] = [
     ("apply --plan -f endless-policy", 128 << 10),
     ("apply --plan -f large-toml", 16 << 20),
     ("apply --plan -f many-copies", 128 << 20),
+    ("apply --plan -f many-keys", 850 << 20),
+    ("policy check many-tables", 850 << 20),
     ("role create r --policy 50k --policy 60k", 64 << 10),
     ("mfa verify", 4096),
     ("operator prove --share-file @", 4096),
@@ -66,6 +68,11 @@ fn each_input_past_its_limit_is_refused_in_little_memory() {
     write("many-copies/policy.json", &(key_policy + &" ".repeat(32_000)));
     let keys: String = (0..4300).map(|n| format!("keys.k{n}.policy = \"policy.json\"\n")).collect();
     write("many-copies/keys.toml", &keys);
+    let keys: String = (0..1_000_000).map(|n| format!("[keys.k{n}]\n")).collect();
+    write("many-keys/keys.toml", &keys);
+    let dotted = ".a".repeat(60);
+    let tables: String = (0..20_000).map(|n| format!("k{n}{dotted} = 1\n")).collect();
+    write("many-tables/keys.toml", &tables);
     write("50k", &" ".repeat(50_000));
     write("60k", &" ".repeat(60_000));
 
