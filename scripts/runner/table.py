@@ -75,6 +75,7 @@ SHORT = [
         needs_root=True,
         track="main",
     ),
+    Check("inputs", "scripts/benchmarks/input-memory --short"),
     Check("integrations", "scripts/integrations/run --short", needs_root=True, track="main"),
     # The oldest fixture lacks every later field, and the newest has every kind of record.
     Check("releases", gate("--fixtures", f"822d0acf,{PREVIOUS_RELEASE}"), track="side"),
@@ -138,6 +139,7 @@ STEPS = [
         "the upgrade guide, with a stand-in for the next version",
         needs_root=True,
     ),
+    Check("inputs", "scripts/benchmarks/input-memory --short", "each kind of file at its limit, under 1 GiB"),
     Check("book", "scripts/docs/check-book", "the links and the search of the book", uses_binary=False),
     Check(
         "packages",

@@ -74,6 +74,7 @@ TABLES = {
 # These parts fail beyond their limits, and the page states only those.
 WITHOUT_TABLE = [
     *(f"measure/{name}" for name in ("audit-history", "audit-search", "accounts", "console", "kmip-pages", "plan")),
+    "measure/input-memory",
     "soak/links",
     "soak/churn",
 ]
