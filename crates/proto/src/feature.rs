@@ -121,6 +121,8 @@ define_features! {
     Removals: 26, "the count of removals";
     /// A principal remembers that machines share it. An older node would make it an operator.
     MachineServices: 26, "the record that machines share a principal";
+    /// A key in a file protects a node's share. An older node could not read the record of the rekey.
+    FileSeal: 26, "the seal file";
 }
 
 impl Feature {

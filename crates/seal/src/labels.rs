@@ -19,6 +19,8 @@
 //! | disk secret of a holder | root key | `conclave/disk-secret/v1` domain epoch raft-id |
 //! | key that encrypts the disk keys | the disk secret; in a recovered data directory the root key | `conclave/disk-key/v1` domain epoch |
 //! | key of the MAC that binds a plan to a share | the share's y | `conclave/plan-code/v1` |
+//! | key that encrypts a share under the seal `file` | the key in the file | `conclave/file-seal-wrap/v1` domain epoch |
+//! | check of that file's key, first 16 bytes | the key in the file | `conclave/file-seal-check/v1` |
 //! | root check | root key | `conclave/root-check/v1` domain epoch |
 //! | domain wrap key | root key | `conclave/domain-wrap/v1` domain epoch |
 //! | key that encrypts the complete root key | pending root key | `conclave/complete-root/v1` domain pending-epoch complete-epoch |
@@ -116,6 +118,16 @@ pub(crate) fn disk_secret(root: &Key, domain: DomainId, epoch: EpochNumber, hold
 
 pub(crate) fn plan_mac_key(y: &Key) -> Key {
     hkdf::derive(y, &[b"conclave/plan-code/v1"])
+}
+
+/// Encrypts a node's share under the seal `file`.
+pub(crate) fn file_wrap_key(file_key: &Key, domain: DomainId, epoch: EpochNumber) -> Key {
+    hkdf::derive(file_key, &[b"conclave/file-seal-wrap/v1", &domain.0, &epoch.bytes()])
+}
+
+/// Depends on nothing else in the share file, whose damage would then look like a wrong key.
+pub(crate) fn file_key_check(file_key: &Key) -> Key {
+    hkdf::derive(file_key, &[b"conclave/file-seal-check/v1"])
 }
 
 /// Encrypts the disk keys of a node.

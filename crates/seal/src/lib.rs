@@ -52,6 +52,7 @@ pub use operator::{OperatorKey, OperatorKeyRecord, RecoveryKind, RecoveryPublicK
 pub use shares::delivery::Delivery;
 pub use shares::epoch::{HolderSecrets, ShareEpoch};
 pub use shares::epochs::{DealingFacts, DealingState, ShareEpochs};
+pub use shares::file_key::FileKey;
 pub use shares::seal_kind::{SealId, SealKind};
 pub use shares::stored::{Plan, StoredShare};
 pub use shares::wrapped::WrappedShare;

@@ -2,7 +2,7 @@
 //!
 //! | way | needs |
 //! |---|---|
-//! | `hsm` | as many working HSMs or KMS keys as node shares are needed, on a majority of the voters |
+//! | `hsm` | as many working HSMs, KMS keys or key files as node shares are needed, on a majority of the voters |
 //! | `operators` | k proved operator shares, and the disk of one node |
 //! | `backup` | k proved operator shares, and a recent verified backup of the same generation and history |
 //!
@@ -139,7 +139,7 @@ impl Evidence {
                 (_, SealKind::Operator) => NodeShareState::Stored,
                 (Some(ShareCheckResult::HsmFailed), _) => NodeShareState::HsmFailed,
                 (Some(ShareCheckResult::Unwrapped), _) if is_recent => NodeShareState::Unwrapped,
-                (_, SealKind::Pkcs11 | SealKind::Kms) => NodeShareState::Unchecked,
+                (_, SealKind::Pkcs11 | SealKind::Kms | SealKind::File) => NodeShareState::Unchecked,
             };
             NodeShareStatus { node: name.clone(), state: state.into(), checked_ms }
         };

@@ -31,6 +31,9 @@ pub fn advise_sealed(node: &NodeStatus, endpoint: Option<&str>) -> String {
         SealedCause::KmsFails => format!(
             "repair its KMS, its credentials or the network; the node keeps trying. If the KMS keys of a majority are lost, replace no node, and run `conclave operator recover {at}`"
         ),
+        SealedCause::KeyFileFails => format!(
+            "put its key file back; the node keeps trying. If the file is lost, replace the node. If the key files of a majority are lost, replace no node, and run `conclave operator recover {at}`"
+        ),
         SealedCause::Unwrapping => {
             "wait: the node opens by itself once its HSM or KMS answers".to_owned()
         }
@@ -121,7 +124,9 @@ pub fn cause_of(node: &NodeStatus) -> SealedCause {
         // A `recover finish` that was cut off leaves the node open.
         _ if node.is_open() && node.has_role(MemberRole::Recovered) => SealedCause::RecoveryPending,
         // `operator recover` has given the node its root key, in spite of the seal.
-        SealedCause::HsmFails | SealedCause::KmsFails if node.is_in(NodeState::ShareReady) => {
+        SealedCause::HsmFails | SealedCause::KmsFails | SealedCause::KeyFileFails
+            if node.is_in(NodeState::ShareReady) =>
+        {
             SealedCause::Opening
         }
         cause => cause,

@@ -216,14 +216,21 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
     }
     for share in &readiness.node_shares {
         let (id, since) = (&share.node, utc(share.checked_ms));
-        let with_kms =
-            status.nodes.iter().find(|it| it.id == *id && it.seal == SealKind::Kms.as_str());
+        let node = status.nodes.iter().find(|it| it.id == *id);
+        let kind = node.and_then(|it| SealKind::parse(&it.seal)).filter(|it| it.is_automatic());
+        let with_kms = node.filter(|_| kind == Some(SealKind::Kms));
         if let Some(node) = with_kms.filter(|_| share.state() == NodeShareState::HsmFailed) {
             problems.push(kms_failure(node, &since));
             continue;
         }
-        let seal = if with_kms.is_some() { "KMS" } else { "HSM" };
+        let seal = kind.map_or("HSM", SealKind::noun);
         problems.push(match share.state() {
+            NodeShareState::HsmFailed if kind == Some(SealKind::File) => Problem::failure(
+                Code::KeyFileFailed,
+                id,
+                format!("the key file of {id} does not unwrap the node's share, since {since}"),
+                "keep the node running, read the reason in its log, and put the file back. If the key is lost, write a new one, and run `conclave operator rotate-root` while the node is open; replace a sealed node",
+            ),
             NodeShareState::HsmFailed => Problem::failure(
                 Code::HsmFailed,
                 id,

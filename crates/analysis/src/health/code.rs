@@ -53,6 +53,7 @@ codes! {
     ShareFileDamaged = "share-file-damaged",
     HsmFailed = "hsm-failed",
     HsmUnchecked = "hsm-unchecked",
+    KeyFileFailed = "key-file-failed",
     KmsFailed = "kms-failed",
     KmsKeyShared = "kms-key-shared",
     KmsCredentialsShared = "kms-credentials-shared",

@@ -36,14 +36,12 @@ pub fn summary(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
 }
 
 fn describe_ways(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
-    // The way `hsm` covers both automatic seals.
+    // The way `hsm` covers all automatic seals.
     let has = |seal: SealKind| nodes.iter().any(|node| node.seal == seal.as_str());
-    let automatic = match (has(SealKind::Kms), has(SealKind::Pkcs11)) {
-        (false, _) => "hsm",
-        (true, false) => "kms",
-        (true, true) => "hsm and kms",
-    };
-    let ways = readiness.ways.join(" or ").replace("hsm", automatic);
+    let names = [(SealKind::Pkcs11, "hsm"), (SealKind::Kms, "kms"), (SealKind::File, "key files")];
+    let used: Vec<_> = names.into_iter().filter(|(seal, _)| has(*seal)).map(|it| it.1).collect();
+    let automatic = if used.is_empty() { "hsm".to_owned() } else { used.join(" and ") };
+    let ways = readiness.ways.join(" or ").replace("hsm", &automatic);
     let losses = readiness.single_losses.join(" or ");
     if ways.is_empty() {
         "NO proved way to open again; see `conclave doctor`".to_owned()

@@ -39,6 +39,7 @@ fn each_cause_has_its_own_step_and_only_one_needs_operator_shares() {
             SealedCause::NeedsNodeShares | SealedCause::Opening => ("share-ready", "by itself"),
             SealedCause::HsmFails => ("sealed", "repair its HSM"),
             SealedCause::KmsFails => ("sealed", "repair its KMS"),
+            SealedCause::KeyFileFails => ("sealed", "put its key file back"),
             SealedCause::OtherRegion => ("sealed", "a certificate of its region"),
             SealedCause::SelfTestFailed => ("sealed", "replace its binary"),
             SealedCause::Fenced => ("share-ready", "if a standby was promoted, stop"),

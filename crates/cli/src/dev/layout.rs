@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use conclave_client::{Client, Endpoint, TIMEOUT_DEFAULT};
+use conclave_crypto::SystemEntropy;
 use conclave_pki::{
     CertificateAuthority, ClusterName, NodeName, PrincipalName, TlsFiles, create_ca, write_private,
     write_public,
 };
+use conclave_seal::FileKey;
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -138,6 +140,15 @@ impl Layout {
             identity: std::sync::OnceLock::new(),
             _ports: ports,
         })
+    }
+
+    /// Gives every node the seal `file`, with a key of its own.
+    pub(super) fn add_key_files(&self) -> Result<(), CliError> {
+        for node in &self.nodes {
+            let key = FileKey::generate(&mut SystemEntropy).to_text();
+            write_private(&node.config.with_file_name("seal.key"), key.as_bytes())?;
+        }
+        self.extend_configurations("\n[seal]\ntype = \"file\"\n")
     }
 
     /// Issues a further certificate, and writes `pki/NAME.env`, which makes a shell use it.

@@ -113,6 +113,9 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
         };
         let layout =
             Layout::create(dir, sites, args.snapshot_entries, softhsm.as_ref(), args.sigv4)?;
+        if args.seal == DevSeal::File {
+            layout.add_key_files()?;
+        }
         for account in further_accounts {
             account.principals().iter().try_for_each(|name| layout.add_client(name))?;
             let _ = writeln!(stderr(), "conclave dev: {}", account.describe());

@@ -28,6 +28,8 @@ pub(super) enum DevSeal {
     Operator,
     /// A key in a separate SoftHSM token for each node.
     Pkcs11,
+    /// A key in a file beside each node's configuration.
+    File,
 }
 
 /// The local SoftHSM installation.

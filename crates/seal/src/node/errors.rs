@@ -33,6 +33,10 @@ pub enum UnsealError {
     )]
     NeedsKms,
     #[error(
+        "this node's share is wrapped by its key file, so operator shares cannot unseal the node; see `conclave operator recover` if the file is lost"
+    )]
+    NeedsKeyFile,
+    #[error(
         "this node's share is under operator generation {wanted}; enter the operator shares of that generation"
     )]
     OtherGeneration { given: OperatorGeneration, wanted: OperatorGeneration },

@@ -221,6 +221,7 @@ impl NodeSeal {
             }
             WrappingKey::Pkcs11 => "its HSM".to_owned(),
             WrappingKey::Kms(_) => "its KMS".to_owned(),
+            WrappingKey::File(_) => "its key file".to_owned(),
         };
         Some(format!("needs {lacks} for root key {number}"))
     }
@@ -229,7 +230,7 @@ impl NodeSeal {
     fn has_later_operators(&self) -> bool {
         self.shares.values().any(|stored| match stored.share.wrap {
             WrappingKey::Operator(generation) => generation > OperatorGeneration(1),
-            WrappingKey::Pkcs11 | WrappingKey::Kms(_) => false,
+            WrappingKey::Pkcs11 | WrappingKey::Kms(_) | WrappingKey::File(_) => false,
         })
     }
 
@@ -261,6 +262,7 @@ impl NodeSeal {
                 SealKind::Operator => "waiting for operator shares".to_owned(),
                 SealKind::Pkcs11 => "waiting for its HSM".to_owned(),
                 SealKind::Kms => "waiting for its KMS".to_owned(),
+                SealKind::File => "waiting for its key file".to_owned(),
             },
         }
     }

@@ -173,6 +173,7 @@ impl NodeSeal {
         match newest.share.wrap {
             WrappingKey::Pkcs11 => Err(UnsealError::NeedsHsm),
             WrappingKey::Kms(_) => Err(UnsealError::NeedsKms),
+            WrappingKey::File(_) => Err(UnsealError::NeedsKeyFile),
             WrappingKey::Operator(wanted) if wanted != generation => {
                 Err(UnsealError::OtherGeneration { given: generation, wanted })
             }

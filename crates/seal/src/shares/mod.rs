@@ -1,7 +1,7 @@
 //! The nodes' shares of the root key: the public records, the delivery, and the files on disk.
 //!
 //! A *dealing* splits a new root key into a Shamir share per member. A node's *seal* is the HSM key,
-//! KMS key or operator key that protects its share on disk.
+//! KMS key, key file or operator key that protects its share on disk.
 //!
 //! - [`members`] validates the recipients of a dealing.
 //! - [`epoch`] describes a dealing, and [`epochs`] lists the active dealings.
@@ -11,6 +11,7 @@
 pub mod delivery;
 pub mod epoch;
 pub mod epochs;
+pub mod file_key;
 pub mod kms;
 pub mod members;
 pub mod pending_wraps;

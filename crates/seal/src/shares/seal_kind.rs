@@ -15,6 +15,8 @@ pub enum SealKind {
     Pkcs11,
     /// A key at an AWS KMS endpoint, or in another Conclave domain.
     Kms,
+    /// A key in a file on the node's machine.
+    File,
 }
 
 impl SealKind {
@@ -24,12 +26,25 @@ impl SealKind {
             Self::Operator => "operator",
             Self::Pkcs11 => "pkcs11",
             Self::Kms => "kms",
+            Self::File => "file",
+        }
+    }
+
+    /// What holds the key, for a sentence such as "the HSM of n1 fails".
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Operator => "operator key",
+            Self::Pkcs11 => "HSM",
+            Self::Kms => "KMS",
+            Self::File => "key file",
         }
     }
 
     /// The inverse of [`SealKind::as_str`].
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Operator, Self::Pkcs11, Self::Kms].into_iter().find(|kind| kind.as_str() == name)
+        [Self::Operator, Self::Pkcs11, Self::Kms, Self::File]
+            .into_iter()
+            .find(|kind| kind.as_str() == name)
     }
 
     /// Whether a node with this seal opens without people.
@@ -42,6 +57,7 @@ impl SealKind {
         match self {
             Self::Operator | Self::Pkcs11 => 1,
             Self::Kms => Feature::KmsSeal.level(),
+            Self::File => Feature::FileSeal.level(),
         }
     }
 }
@@ -49,13 +65,14 @@ impl SealKind {
 /// A seal as operators approve it. Each KMS key is a seal of its own, because the owner of the key
 /// can open the share.
 ///
-/// The text form, which approvals sign, is `operator`, `pkcs11` or `kms:ARN`.
+/// The text form, which approvals sign, is `operator`, `pkcs11`, `file` or `kms:ARN`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "see `SealKind`")]
 pub enum SealId {
     Operator,
     Pkcs11,
     Kms(KmsKeyArn),
+    File,
 }
 
 impl SealId {
@@ -65,6 +82,7 @@ impl SealId {
             Self::Operator => SealKind::Operator,
             Self::Pkcs11 => SealKind::Pkcs11,
             Self::Kms(_) => SealKind::Kms,
+            Self::File => SealKind::File,
         }
     }
 
@@ -72,7 +90,7 @@ impl SealId {
     pub fn kms_key(&self) -> Option<&KmsKeyArn> {
         match self {
             Self::Kms(key) => Some(key),
-            Self::Operator | Self::Pkcs11 => None,
+            Self::Operator | Self::Pkcs11 | Self::File => None,
         }
     }
 }

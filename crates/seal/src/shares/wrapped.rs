@@ -3,9 +3,9 @@
 //!
 //! The `operator` seal encrypts the share with HPKE to the *recovery key*, a key pair derived
 //! from the operator key. People hold the shares of the operator key, and a *generation* is a
-//! version of that key. The `pkcs11` seal encrypts the share in the HSM token, and the `kms` seal
-//! with a data key that another KMS encrypts. All seals bind the domain, the *epoch* (the number of
-//! the root key), the x coordinate and the node name.
+//! version of that key. The `pkcs11` seal encrypts the share in the HSM token, the `kms` seal
+//! with a data key that another KMS encrypts, and the `file` seal with a key from a file. All seals
+//! bind the domain, the *epoch* (the number of the root key), the x coordinate and the node name.
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
@@ -19,6 +19,7 @@ use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::labels;
 use crate::operator::{OperatorKey, OperatorKeyRecord, RecoveryKind};
 use crate::shares::epoch::{ShareEpoch, ShareError};
+use crate::shares::file_key::{FileKey, FileKeyCheck};
 use crate::shares::kms::{EncryptedDataKey, KMS_CIPHERTEXT_LEN_MAX};
 use crate::shares::seal_kind::{SealId, SealKind};
 
@@ -53,6 +54,8 @@ pub enum WrappingKey {
     Pkcs11,
     /// A data key that another KMS encrypts.
     Kms(EncryptedDataKey),
+    /// The key in the node's key file.
+    File(FileKeyCheck),
 }
 
 impl WrappingKey {
@@ -62,6 +65,7 @@ impl WrappingKey {
             Self::Operator(_) => SealId::Operator,
             Self::Pkcs11 => SealId::Pkcs11,
             Self::Kms(data_key) => SealId::Kms(data_key.key.clone()),
+            Self::File(_) => SealId::File,
         }
     }
 
@@ -73,7 +77,7 @@ impl WrappingKey {
     fn generation(&self) -> OperatorGeneration {
         match self {
             Self::Operator(generation) => *generation,
-            Self::Pkcs11 | Self::Kms(_) => NO_GENERATION,
+            Self::Pkcs11 | Self::Kms(_) | Self::File(_) => NO_GENERATION,
         }
     }
 }
@@ -131,6 +135,35 @@ impl WrappedShare {
         aead::decrypt(data_key, &aad, &self.wrapped).map_err(|_| UnwrapError::NotAuthentic)
     }
 
+    /// Encrypts the share of the node `name` with the key from its key file.
+    pub fn wrap_for_file(
+        key: &FileKey,
+        domain: DomainId,
+        epoch: EpochNumber,
+        (name, share): (&str, &Share),
+        entropy: &mut dyn Entropy,
+    ) -> Self {
+        let wrap = WrappingKey::File(key.check());
+        let aad = aad(domain, epoch, share.x, &wrap, name);
+        let wrapped = aead::encrypt(&key.wrap_key(domain, epoch), entropy, &aad, share.y.expose());
+        Self { domain, epoch, x: share.x, wrap, wrapped }
+    }
+
+    /// Decrypts the share of the node `name` with the key from its key file.
+    ///
+    /// # Errors
+    /// [`UnwrapError::OtherFileKey`] if neither the key check nor the ciphertext fits `key`, and
+    /// [`UnwrapError::NotAuthentic`] if only one of them does.
+    pub fn decrypt_with_file_key(&self, key: &FileKey, name: &str) -> Result<Secret, UnwrapError> {
+        let WrappingKey::File(check) = &self.wrap else { return Err(UnwrapError::OtherSeal) };
+        let decrypted = self.decrypt_with(&key.wrap_key(self.domain, self.epoch), name);
+        match (decrypted, *check == key.check()) {
+            (Ok(y), true) => Ok(y),
+            (Err(_), false) => Err(UnwrapError::OtherFileKey),
+            (Ok(_), false) | (Err(_), true) => Err(UnwrapError::NotAuthentic),
+        }
+    }
+
     /// The ciphertext to pass to the HSM.
     pub fn wrapped(&self) -> &[u8] {
         &self.wrapped
@@ -183,7 +216,13 @@ impl WrappedShare {
     pub(crate) fn to_proto(&self) -> seal::WrappedShare {
         let (kms_key, kms_ciphertext) = match &self.wrap {
             WrappingKey::Kms(it) => (it.key.to_string(), it.ciphertext.clone()),
-            WrappingKey::Operator(_) | WrappingKey::Pkcs11 => Default::default(),
+            WrappingKey::Operator(_) | WrappingKey::Pkcs11 | WrappingKey::File(_) => {
+                Default::default()
+            }
+        };
+        let file_key_check = match &self.wrap {
+            WrappingKey::File(check) => check.to_vec(),
+            WrappingKey::Operator(_) | WrappingKey::Pkcs11 | WrappingKey::Kms(_) => Vec::new(),
         };
         seal::WrappedShare {
             format: FORMAT,
@@ -195,6 +234,7 @@ impl WrappedShare {
             wrapped: self.wrapped.clone(),
             kms_key,
             kms_ciphertext,
+            file_key_check,
         }
     }
 
@@ -223,6 +263,10 @@ impl WrappedShare {
                     return Err(WrappedShareError::Encoding);
                 }
                 WrappingKey::Kms(EncryptedDataKey { key, ciphertext: message.kms_ciphertext })
+            }
+            SealKind::File => {
+                let check = FileKeyCheck::try_from(message.file_key_check.as_slice());
+                WrappingKey::File(check.map_err(|_| WrappedShareError::Encoding)?)
             }
         };
         let x = u8::try_from(message.x).ok().filter(|&x| x > 0);
@@ -268,8 +312,10 @@ pub enum WrappedShareError {
 pub enum UnwrapError {
     #[error("the wrapped share belongs to epoch {found}, not to epoch {wanted}")]
     OtherEpoch { found: EpochNumber, wanted: EpochNumber },
-    #[error("the share is wrapped by a different operator key or by an HSM or a KMS")]
+    #[error("the share is wrapped by a different operator key or by another seal")]
     OtherSeal,
+    #[error("this is not the key that encrypts the share; put the node's own key back")]
+    OtherFileKey,
     #[error(
         "the wrapped share was changed, or belongs to another node; if the right disk is mounted, move the data directory aside, then run `conclave node replace`"
     )]

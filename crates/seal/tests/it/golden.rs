@@ -9,9 +9,11 @@ use conclave_proto::audit::Entry;
 use conclave_seal::keyring::{EntryError, ImportTokenError};
 use conclave_seal::kms::EncryptedDataKey;
 use conclave_seal::operator_share::{self, OperatorShare};
+use conclave_seal::shares::wrapped::UnwrapError;
 use conclave_seal::{
-    DomainId, EpochNumber, IdentityKey, OperatorGeneration, OperatorKey, OperatorKeyRecord,
-    OperatorSplit, RaftId, RecoveryKind, SealKind, ShareEpoch, ShareEpochs, WrappedShare,
+    DomainId, EpochNumber, FileKey, IdentityKey, OperatorGeneration, OperatorKey,
+    OperatorKeyRecord, OperatorSplit, RaftId, RecoveryKind, SealKind, ShareEpoch, ShareEpochs,
+    WrappedShare,
 };
 use conclave_store::{Kind, RecordId};
 use proptest::prelude::*;
@@ -172,6 +174,40 @@ fn a_share_under_a_kms_key() {
 }
 
 #[test]
+fn a_share_under_a_key_file() {
+    let (epoch, shares) = dealing(3);
+    let key = FileKey::parse(FILE_KEY).unwrap();
+    assert_eq!(*key.to_text(), FILE_KEY);
+    let entropy = &mut SeededEntropy::from_number(1);
+    let own = ("node-a", &shares[1].1);
+    let wrapped = WrappedShare::wrap_for_file(&key, DOMAIN, epoch.number, own, entropy);
+    assert_eq!(hex::encode(wrapped.encode()), FILE_SHARE);
+    let read = WrappedShare::parse(&hex::decode(FILE_SHARE).unwrap()).unwrap();
+    assert!(read.decrypt_with_file_key(&key, "node-a").unwrap().ct_eq(shares[1].1.y.expose()));
+}
+
+#[test]
+fn a_wrong_key_file_is_told_from_a_damaged_share() {
+    let key = FileKey::parse(FILE_KEY).unwrap();
+    let other = FileKey::generate(&mut SeededEntropy::from_number(1));
+    let bytes = hex::decode(FILE_SHARE).unwrap();
+    let share = WrappedShare::parse(&bytes).unwrap();
+    assert_eq!(
+        share.decrypt_with_file_key(&other, "node-a").err(),
+        Some(UnwrapError::OtherFileKey)
+    );
+    assert_eq!(share.decrypt_with_file_key(&key, "node-b").err(), Some(UnwrapError::NotAuthentic));
+    // The bytes include the domain, the epoch, the x coordinate and the key check.
+    for position in 0..bytes.len() {
+        let mut damaged = bytes.clone();
+        damaged[position] ^= 1;
+        let Ok(share) = WrappedShare::parse(&damaged) else { continue };
+        let error = share.decrypt_with_file_key(&key, "node-a").err();
+        assert_eq!(error, Some(UnwrapError::NotAuthentic), "byte {position}");
+    }
+}
+
+#[test]
 fn golden_salt_of_a_packed_entry() {
     let keyring = TestDomain::at_level(1, 1, 1, 1).init.keyring;
     let entry = Entry { action: "Encrypt".into(), outcome: 1, ..Entry::default() };
@@ -259,6 +295,8 @@ const OPERATOR_RECORD: &str = "0801100318052220fea5ea2735261d3ce9622357fbadb8d94
 const OPERATOR_SHARE: &str = "conclave-operator-share-1:ChBjb25jbGF2ZS1kb21haW4hEAEYAyACKiAXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFw:4d8a8b9e";
 const WRAPPED_SHARE: &str = "08011210636f6e636c6176652d646f6d61696e21180720022a086f70657261746f7230013a5023921f01bf476d4747a9d2cf4abb3958ee5b80e27c281515a032d53cd9a738670a5825fed61a2251c2c8bdef447013a1bbcd373ac5311a1c091ca6d6d6ca65dcb2e2ca38bf0a2bf6fa92956735524e6b";
 const KMS_SHARE: &str = "08011210636f6e636c6176652d646f6d61696e21180720022a036b6d733a486b340be3d3342b0dde7a1fe0b56d5c2bab9a1dacb8786319724272999250df60b639ebf74b9c70f8f8d37f0fcd3741145592fb9592a23a959bb99631ec8e55fadb5759c31621fcad422161726e3a6177733a6b6d733a65753a3131313132323232333333333a6b65792f314a04cccccccc";
+const FILE_KEY: &str = "DQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0=\n";
+const FILE_SHARE: &str = "08011210636f6e636c6176652d646f6d61696e21180720022a0466696c653a486b340be3d3342b0dde7a1fe0b56d5c2bab9a1dacb878631909ead5eedf21354d0ad2c981801023d9446e35b4ad101a17d8a0e05593905fc200cd106dd8d02c3b9a87b4136739e1545210cb41a72208300fc7160880afa0cc38ef";
 const ENCRYPTED_RECORD: &str = "080110011a2f966148a039e16e440912cac711864f49c99ad4d42dc3c1c425e76eeaf8330bbb774e748c3a113647eaea55fd978811";
 const IMPORT_TOKEN: &str = "0000000150893928fe6399ecf9a19432c073fd339cc24627faf27efb173999cb7f8a48777a2897426395f24df971ad8a44fb56";
 const NAME_ID: &str = "419fcff3c4fd121a38a1576ac0023b88a4";

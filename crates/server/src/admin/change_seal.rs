@@ -1,7 +1,7 @@
 //! `conclave operator change-seal`. The *seal* encrypts a node's share of the root key on disk:
-//! the operators' key, or a key in an HSM or in another KMS.
+//! the operators' key, or a key in an HSM, in another KMS or in a file.
 //!
-//! A node with an HSM or a KMS unseals without people, so the configuration alone must not change
+//! A node with such a key unseals without people, so the configuration alone must not change
 //! the seal of a member. An operator changes the configuration, restarts the node, and then sends
 //! the signed approvals of k operators to the node.
 
@@ -12,6 +12,7 @@ use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::parameters::{APPROVED_BY, EFFECT, Step};
 use conclave_proto::seal::ChangeSeal;
 use conclave_proto::v1::ChangeSealRequest;
+use conclave_seal::SealId;
 use conclave_seal::approval::Action;
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
@@ -51,14 +52,17 @@ pub(crate) async fn approve_seal(
     Ok(())
 }
 
-/// Refuses a KMS key that could not open the node, so the operators learn the reason at once.
+/// Refuses a key that could not open the node, so the operators learn the reason at once.
 async fn check_usable(
     AdminProcedure { node, hosted, .. }: &AdminProcedure<'_>,
 ) -> Result<(), RequestError> {
     let seal = &node.config.seal.id;
     hosted.check_seal_allowed(seal)?;
-    let Some(kms) = hosted.kms_of(seal) else { return Ok(()) };
     let refused = |reason: String| precondition(format!("{} keeps its seal: {reason}", node.name));
+    if *seal == SealId::File {
+        hosted.auto_seals.file_key().await.map_err(|error| refused(error.to_string()))?;
+    }
+    let Some(kms) = hosted.kms_of(seal) else { return Ok(()) };
     hosted.auto_seals.check_domain_id().await.map_err(|error| refused(error.to_string()))?;
     kms.test().await.map_err(|error| refused(error.to_string()))
 }

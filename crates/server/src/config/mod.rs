@@ -55,6 +55,7 @@ pub(crate) use balancer::GRACE_MAX;
 pub use error::{ConfigError, Warnings};
 pub(crate) use listeners::is_host_port;
 pub use log::LogFormat;
+pub(crate) use seal::KeySource;
 
 /// The configuration before validation.
 #[derive(Debug, Deserialize)]

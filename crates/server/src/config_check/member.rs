@@ -58,6 +58,9 @@ fn check_seal(config: &Config, seal: &SealId, warnings: &mut Warnings) {
     if *seal == SealId::Pkcs11 && config.seal.pkcs11.is_none() {
         warnings.add("seal.pkcs11", "is missing, but an HSM encrypts this node's share, so the node would stay sealed; put the section back");
     }
+    if *seal == SealId::File && config.seal.file.is_none() {
+        warnings.add("seal.file", "is missing, but a key file encrypts this node's share, so the node would stay sealed; add the section, which may be empty");
+    }
     // The node may be about to change to the seal `kms`.
     if config.domain.is_none() && config.seal.kms_keys().next().is_some() {
         let text = format!("is missing, so under a KMS the node would stay sealed: {NO_DOMAIN_ID}");
@@ -70,7 +73,10 @@ fn check_seal(config: &Config, seal: &SealId, warnings: &mut Warnings) {
 }
 
 /// The shares that a start would use, oldest first. `None` if the node has no domain.
-fn read_shares(config: &Config, node: &str) -> Result<Option<Vec<StoredShare>>, StartError> {
+pub(super) fn read_shares(
+    config: &Config,
+    node: &str,
+) -> Result<Option<Vec<StoredShare>>, StartError> {
     let Some(dir) = peek_domain(&config.data_dir)? else { return Ok(None) };
     dir.check_log()?;
     dir.check_owner(node)?;

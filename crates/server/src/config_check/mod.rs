@@ -5,6 +5,7 @@
 //! folders that systemd creates. A problem that depends on these is a warning.
 
 mod addresses;
+mod key_file;
 mod kms;
 mod links;
 mod member;
@@ -20,6 +21,7 @@ use crate::config::{Config, ConfigError, Warnings};
 use crate::data_dir::{peek_domain, renewed_tls};
 use crate::node::start_error::StartError;
 
+pub use key_file::has_share_under_key_file;
 pub(crate) use storage::describe_unread_certificates;
 
 /// The result for a configuration without errors.
@@ -51,6 +53,7 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     storage::check_folders(&config, &node, false, &mut warnings)?;
     storage::check_remote_targets(&config, &mut warnings);
     links::check_link_files(&config, &mut warnings);
+    key_file::check_key_file(&config, &node, &mut warnings)?;
     kms::check_kms_keys(&config, &node, &mut warnings);
     for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
         if let Some(text) = describe_unread_certificates(file) {

@@ -208,7 +208,7 @@ pub(crate) async fn list_drills(
     Ok((ListDrillsResponse { running, results, principals }, revision))
 }
 
-/// Selects the voters in the plan's scope. Only a node with an HSM or a KMS stops, because any other
+/// Selects the voters in the plan's scope. Only a node that opens by itself stops, because any other
 /// node would need people to open again. A node that would start fenced does not stop either. A lost
 /// zone or region closes no connection, so its nodes fall silent.
 fn find_targets(

@@ -122,7 +122,7 @@ async fn check_restart(
     let program = checked.map_err(|error| error.to_string())??;
     match check_shares(hosted, &stored_shares(hosted)).await {
         Ok(ShareCheckResult::Unwrapped) => Ok(program),
-        Ok(_) => Err("no configured HSM or KMS protects its share".to_owned()),
+        Ok(_) => Err("no configured HSM, KMS or key file protects its share".to_owned()),
         Err((_, reason)) => Err(reason),
     }
 }

@@ -20,13 +20,15 @@ use conclave_proto::v1::SealedCause;
 use conclave_remote_kms::RemoteKms;
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
 use conclave_seal::shares::wrapped::WrappingKey;
-use conclave_seal::{DomainId, EpochNumber, RaftId, SealId, WrappedShare};
+use conclave_seal::{DomainId, EpochNumber, FileKey, RaftId, SealId, WrappedShare};
 use conclave_transport::wait_while_isolated;
 use parking_lot::Mutex;
 
 use super::hsm_token::HsmToken;
-use super::status_texts::{HSM_FAILED, KMS_FAILED, NO_DOMAIN_ID, NO_HSM};
-use crate::config::Config;
+use super::status_texts::{
+    HSM_FAILED, KEY_FILE_FAILED, KMS_FAILED, NO_DOMAIN_ID, NO_HSM, NO_KEY_FILE,
+};
+use crate::config::{Config, KeySource};
 
 /// Why an automatic seal has not wrapped or unwrapped a share.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +39,8 @@ pub(crate) enum AutoSealError {
     Hsm(String),
     #[error("{0}")]
     Kms(String),
+    #[error("{0}")]
+    KeyFile(String),
 }
 
 impl AutoSealError {
@@ -44,6 +48,7 @@ impl AutoSealError {
     pub(crate) fn of(share: &WrappedShare, reason: impl ToString) -> Self {
         match share.wrap {
             WrappingKey::Kms(_) => Self::Kms(reason.to_string()),
+            WrappingKey::File(_) => Self::KeyFile(reason.to_string()),
             _ => Self::Hsm(reason.to_string()),
         }
     }
@@ -53,6 +58,7 @@ impl AutoSealError {
         match self {
             Self::NoHsm | Self::Hsm(_) => SealedCause::HsmFails,
             Self::Kms(_) => SealedCause::KmsFails,
+            Self::KeyFile(_) => SealedCause::KeyFileFails,
         }
     }
 
@@ -62,6 +68,7 @@ impl AutoSealError {
             Self::NoHsm => NO_HSM.to_owned(),
             Self::Hsm(reason) => format!("{HSM_FAILED}: {reason}"),
             Self::Kms(reason) => format!("{KMS_FAILED}: {reason}"),
+            Self::KeyFile(reason) => format!("{KEY_FILE_FAILED}: {reason}"),
         }
     }
 }
@@ -70,6 +77,7 @@ impl AutoSealError {
 pub(crate) struct AutoSeals {
     hsm: Option<(HsmToken, PinSource)>,
     kms_keys: Vec<RemoteKms>,
+    key_source: Option<KeySource>,
     domain: DomainId,
     name: String,
     /// Whether this process has checked its share files against a configured domain id.
@@ -93,6 +101,7 @@ impl AutoSeals {
         Self {
             hsm,
             kms_keys: kms_keys.collect(),
+            key_source: config.seal.file.clone(),
             domain,
             name: name.to_owned(),
             has_domain_id: config.domain.is_some(),
@@ -117,6 +126,15 @@ impl AutoSeals {
         })
     }
 
+    /// Reads the key of the seal `file`.
+    pub(crate) async fn file_key(&self) -> Result<FileKey, AutoSealError> {
+        self.key_source()?.fetch().await.map_err(AutoSealError::KeyFile)
+    }
+
+    fn key_source(&self) -> Result<&KeySource, AutoSealError> {
+        self.key_source.as_ref().ok_or_else(|| AutoSealError::KeyFile(NO_KEY_FILE.to_owned()))
+    }
+
     /// Whether a thief of the data disk would also get the credentials for `kms`.
     pub(crate) fn has_secret_on_data_disk(&self, kms: &RemoteKms) -> bool {
         kms.settings()
@@ -137,14 +155,25 @@ impl AutoSeals {
         }
     }
 
-    /// Encrypts a share of this node with the KMS key `kms_key`, or else with the HSM.
+    /// Encrypts a share of this node with an automatic `seal`.
     pub(crate) async fn wrap(
         &self,
-        kms_key: Option<&KmsKeyArn>,
+        seal: &SealId,
         epoch: EpochNumber,
         share: &Share,
     ) -> Result<WrappedShare, AutoSealError> {
-        let Some(key) = kms_key else {
+        if *seal == SealId::File {
+            let key = self.file_key().await?;
+            let own = (self.name.as_str(), share);
+            return Ok(WrappedShare::wrap_for_file(
+                &key,
+                self.domain,
+                epoch,
+                own,
+                &mut SystemEntropy,
+            ));
+        }
+        let Some(key) = seal.kms_key() else {
             let wrapped = self.hsm().ok_or(AutoSealError::NoHsm)?.wrap(epoch, share).await;
             return wrapped.map_err(|error| AutoSealError::Hsm(error.to_string()));
         };
@@ -172,7 +201,7 @@ impl AutoSeals {
     ) -> Result<Secret, AutoSealError> {
         if matches!(share.wrap, WrappingKey::Kms(_)) {
             self.check_domain_id().await?;
-        } else if let Some((_, pin)) = &self.hsm {
+        } else if let (WrappingKey::Pkcs11, Some((_, pin))) = (&share.wrap, &self.hsm) {
             // The session outlives a deleted PIN file, but a restart needs the PIN.
             let source = Neighbour::new(format!("the PIN in {pin}"));
             let pin = pin.clone();
@@ -204,6 +233,7 @@ impl AutoSeals {
                 let works = self.kms(key).is_ok_and(|kms| kms.status().problem.is_empty());
                 works && !self.lacks_domain_id()
             }
+            None if *seal == SealId::File => self.key_source.is_some(),
             None => self.hsm().is_some_and(HsmToken::is_ready),
         }
     }
@@ -217,6 +247,12 @@ impl AutoSeals {
     }
 
     async fn decrypt(&self, share: &WrappedShare) -> Result<Secret, AutoSealError> {
+        if matches!(share.wrap, WrappingKey::File(_)) {
+            let source = self.key_source()?;
+            let decrypted = share.decrypt_with_file_key(&self.file_key().await?, &self.name);
+            return decrypted
+                .map_err(|error| AutoSealError::of(share, format!("{source}: {error}")));
+        }
         let WrappingKey::Kms(encrypted) = &share.wrap else {
             let unwrapped = self.hsm().ok_or(AutoSealError::NoHsm)?.unwrap(share).await;
             return unwrapped.map_err(|error| AutoSealError::of(share, error));

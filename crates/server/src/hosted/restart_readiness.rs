@@ -41,7 +41,12 @@ impl HostedDomain {
             let raft_id = RaftId(member.raft_id);
             Some((raft_id, member.name.clone(), dealing.holder(raft_id)?.acknowledged?))
         };
-        let is_failure = |cause| matches!(cause, SealedCause::HsmFails | SealedCause::KmsFails);
+        let is_failure = |cause| {
+            matches!(
+                cause,
+                SealedCause::HsmFails | SealedCause::KmsFails | SealedCause::KeyFileFails
+            )
+        };
         let failing = nodes.iter().filter(|node| is_failure(node.why_sealed()));
         let mut failing: Vec<u64> = failing.map(|node| node.raft_id).collect();
         if !self.is_open() && is_failure(self.obstacle()) {

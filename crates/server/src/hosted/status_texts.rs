@@ -43,6 +43,12 @@ pub(crate) const NO_HSM: &str =
 /// The start of the status of a sealed node whose KMS fails.
 pub(crate) const KMS_FAILED: &str = "its KMS cannot unwrap its share";
 
+/// The start of the status of a sealed node whose key file fails.
+pub(crate) const KEY_FILE_FAILED: &str = "its key file cannot unwrap its share";
+
+/// Why a node cannot use the seal `file`.
+pub(crate) const NO_KEY_FILE: &str = "the configuration has no [seal.file] section; keep that section until the share has another seal";
+
 /// Why a KMS must not open the node.
 pub(crate) const NO_DOMAIN_ID: &str = "the seal kms needs the id of the node's own domain; add the line domain_id = \"…\" from `conclave operator init` at the top of the configuration";
 

@@ -92,12 +92,14 @@ pub(crate) async fn verify_node(
     let seal_level = SealKind::parse(&description.seal).map_or(1, SealKind::feature_level);
     if node.hosted().is_some_and(|hosted| hosted.is_initialized()) && needed < seal_level {
         return Err(precondition(format!(
-            "the seal of {name} needs feature level {seal_level}, and the domain has level {needed}; run `conclave upgrade finalize`, or give {name} another seal"
+            "the seal of {name} needs feature level {seal_level}, and the domain has level {needed}; run `conclave upgrade finalize`, or give {name} a seal other than {}",
+            description.seal
         )));
     }
     if !description.seal_problem.is_empty() {
         let problem = &description.seal_problem;
-        return Err(precondition(format!("the KMS of {name} does not work: {problem}")));
+        let seal = SealKind::parse(&description.seal).map_or("seal", SealKind::noun);
+        return Err(precondition(format!("the {seal} of {name} does not work: {problem}")));
     }
     check_region(node, new, &description.region).await?;
     Ok(VerifiedNode { description, start_key })

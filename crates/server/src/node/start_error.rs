@@ -23,6 +23,9 @@ pub enum StartError {
     /// The PIN of the HSM is unusable.
     #[error(transparent)]
     Pin(#[from] conclave_hsm::PinError),
+    /// The key of the seal `file` is missing, unreadable or wrong.
+    #[error("seal.file: {0}")]
+    SealKey(String),
     /// The certificate does not cover the advertised API address.
     #[error(
         "api.advertise is {advertised}, and the node's certificate is not for that host: issue the certificate with --host, or correct api.advertise"

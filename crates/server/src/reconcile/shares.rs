@@ -113,7 +113,8 @@ fn report_missing_roots(node: &Node, hosted: &HostedDomain, had_all: &mut Instan
 /// older keys in the HSM.
 pub(super) async fn reconcile_hsm(DomainHost { node, hosted }: DomainHost) {
     let mut epochs_at_last_cleanup = None;
-    let has_kms = node.config.seal.kms_keys().next().is_some();
+    // The HSM's worker has its own pauses.
+    let backs_off = node.config.seal.kms_keys().next().is_some() || node.config.seal.file.is_some();
     let mut pause = ROUND_INTERVAL;
     loop {
         tokio::time::sleep(pause).await;
@@ -122,7 +123,7 @@ pub(super) async fn reconcile_hsm(DomainHost { node, hosted }: DomainHost) {
         if let Some(reason) = &failure {
             warn!(reason, "the share is not under the configured seal yet");
         }
-        pause = match has_kms && (!is_unwrapped || failure.is_some()) {
+        pause = match backs_off && (!is_unwrapped || failure.is_some()) {
             true => KMS_PAUSE_MAX.min(pause * 2),
             false => ROUND_INTERVAL,
         };

@@ -2,7 +2,8 @@
 //!
 //! A *dealing* splits a new root key into shares, and its number is the *epoch*. The *dealer* is
 //! the member that sends the share, and the `Plan` is the signed description of the dealing. On
-//! disk, the node's *seal* encrypts the share: the operators' public key, an HSM or a KMS.
+//! disk, the node's *seal* encrypts the share: the operators' public key, an HSM, a KMS or a
+//! key file.
 //! The share file also holds the *disk key*, the MAC key of the Raft log and the snapshots.
 //!
 //! `store_own_share` runs when a share arrives. The loops in `reconcile::shares` call the rest:
@@ -40,10 +41,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Fails if the sender of a share is not allowed to deal.
 type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);
 
-/// Why the KMS of an empty node could not wrap a share. Init and admission ask before they change a
-/// disk.
+/// Why the KMS or the key file of an empty node could not wrap a share. Init and admission ask
+/// before they change a disk.
 pub(crate) async fn find_seal_problem(node: &Node) -> Option<String> {
     let seal = &node.config.seal;
+    if let (SealId::File, Some(source)) = (&seal.id, &seal.file) {
+        return match tokio::time::timeout(KMS_TEST_TIMEOUT, source.fetch()).await {
+            Ok(read) => read.err(),
+            Err(_) => Some(format!("{source} does not answer")),
+        };
+    }
     let settings = seal.kms.clone().filter(|_| seal.id.kind() == SealKind::Kms)?;
     let kms = RemoteKms::new(settings, &node.name);
     match tokio::time::timeout(KMS_TEST_TIMEOUT, kms.test()).await {
@@ -161,6 +168,8 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) -> bool {
     // The HSM's worker logs its own failures.
     if matches!(error, AutoSealError::Kms(_)) {
         warn!(reason = %error, "the KMS does not unwrap this node's share, trying again");
+    } else if matches!(error, AutoSealError::KeyFile(_)) {
+        warn!(reason = %error, "the key file does not unwrap this node's share, trying again");
     }
     if !hosted.holds_root() {
         hosted.set_obstacle(error.sealed_cause(), error.status_text());
@@ -178,7 +187,7 @@ async fn unwrap_share(
     }
     let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped?.expose());
     let effects = effects.map_err(|reason| AutoSealError::of(share, reason))?;
-    let seal = if share.wrap.kind() == SealKind::Kms { "KMS" } else { "HSM" };
+    let seal = share.wrap.kind().noun();
     info!(epoch = %share.epoch, "the {seal} has unwrapped this node's share");
     hosted.set_detail("");
     if let Err(error) = apply_effects(hosted, effects) {
@@ -270,9 +279,12 @@ async fn wrap_share(
     }
     hosted.check_seal_allowed(seal)?;
     let name = &hosted.name;
-    hosted.auto_seals.wrap(seal.kms_key(), epoch, share).await.map_err(|error| match error {
+    hosted.auto_seals.wrap(seal, epoch, share).await.map_err(|error| match error {
         AutoSealError::NoHsm => precondition("this node has no HSM configured"),
         AutoSealError::Hsm(reason) => unavailable(format!("the HSM of {name} refused: {reason}")),
         AutoSealError::Kms(reason) => unavailable(format!("the KMS of {name} failed: {reason}")),
+        AutoSealError::KeyFile(reason) => {
+            unavailable(format!("the key file of {name} failed: {reason}"))
+        }
     })
 }

@@ -100,7 +100,7 @@ pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
         return Err(refuse_to_replace(&updates, &config));
     }
     provide_dirs(&machine, &parsed)?;
-    let warnings = machine.check_config(candidate.path())?;
+    let warnings = super::seal_key::check_and_provide(&machine, &parsed, candidate.path())?;
     updates.iter().try_for_each(|update| update.apply(&machine))?;
 
     let paths: Vec<_> = updates.iter().map(|update| &update.path).collect();

@@ -12,6 +12,7 @@ mod configure;
 mod install;
 mod machine;
 mod request;
+mod seal_key;
 
 use clap::Subcommand;
 

@@ -103,7 +103,7 @@ impl FromStr for Hours {
 }
 
 /// The values of `--to`.
-pub(crate) const SEALS: [&str; 3] = ["operator", "pkcs11", "kms"];
+pub(crate) const SEALS: [&str; 4] = ["operator", "pkcs11", "kms", "file"];
 
 /// The new region of a node. The command has the argument `set_region` with the node's name.
 #[derive(Debug, Args)]
@@ -303,6 +303,7 @@ pub(crate) fn parse_seal(kind: &str, kms_key: Option<&KmsKeyArn>) -> Result<Seal
     let problem = match (SealKind::parse(kind), kms_key) {
         (Some(SealKind::Operator), None) => return Ok(SealId::Operator),
         (Some(SealKind::Pkcs11), None) => return Ok(SealId::Pkcs11),
+        (Some(SealKind::File), None) => return Ok(SealId::File),
         (Some(SealKind::Kms), Some(key)) => return Ok(SealId::Kms(key.clone())),
         (_, Some(_)) => "--kms-key belongs only to --to kms",
         (_, None) => "--to kms needs --kms-key with the ARN of the node's key",

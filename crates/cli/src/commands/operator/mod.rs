@@ -81,7 +81,7 @@ pub(crate) enum OperatorCommand {
     ChangeSeal {
         /// The name of the node.
         name: String,
-        /// The new seal. A node with the seal pkcs11 or kms opens without operators.
+        /// The new seal. A node with the seal pkcs11, kms or file opens without operators.
         #[arg(long, value_name = "SEAL", value_parser = SEALS)]
         to: String,
         /// The node's key, for the seal kms. The owner of the key can open the node's share.

@@ -82,6 +82,7 @@ a setup file | # => setup/src SETUP_BYTES_MAX
 recovery or `doctor --before` | # => server/src/config/mod.rs CONFIG_BYTES_MAX
 recovery or `doctor --before` | # => input/src PEM_BYTES_MAX
 a PIN file | # => hsm/src PIN_FILE_BYTES_MAX
+a seal's key file | # => server/src/config/seal/file.rs KEY_FILE_BYTES_MAX
 recovery or `doctor --before` | # => remote-kms/src/files.rs FILE_BYTES_MAX
 recovery or `doctor --before` | # => agent/src/aws/credentials.rs FILE_BYTES_MAX
 a file of profiles | # => client/src/settings/profiles.rs FILE_BYTES_MAX

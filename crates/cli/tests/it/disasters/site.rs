@@ -77,7 +77,7 @@ impl Site {
     }
 
     /// A domain whose nodes open by themselves, with a clock that the test moves. The key with the
-    /// id in the file `destroyed` is destroyed already.
+    /// id in the file `destroyed` is destroyed already. `n2` has a key file in place of its HSM.
     pub(super) fn with_hsms_and_a_clock(has_repository: bool) -> Self {
         let storage = tempfile::tempdir().unwrap();
         let mut sections = "[restart_readiness]\ncheck_share_every = \"2s\"\n".to_owned();
@@ -92,8 +92,11 @@ impl Site {
             site.cluster.node_mut(id).env.extend(clock.env());
         }
         site.clock = Some(clock);
+        site.cluster.write_key_file("n2");
+        site.cluster.set_seal("n2", "pkcs11", "file");
         NODES.iter().for_each(|id| site.cluster.restart(id));
         site.cluster.open_all(&NODES);
+        run(&mut site.cluster.change_seal_command("n2", "file", &[1, 2, 3]));
 
         let key = site.new_key();
         site.run(&format!("key schedule-deletion {key} --days 7"));

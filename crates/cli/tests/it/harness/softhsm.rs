@@ -6,9 +6,11 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use conclave_crypto::SystemEntropy;
 use conclave_hsm_faults::CONTROL_VARIABLE;
 use conclave_hsm_faults::control::Control;
 use conclave_hsm_faults::softhsm::{self, SoftHsm};
+use conclave_seal::FileKey;
 
 use super::{Cluster, NodeInfo};
 
@@ -22,9 +24,9 @@ impl Cluster {
         self.hsm_dir("n1").exists()
     }
 
-    /// Waits until these nodes are open. Nodes with HSMs get no operator shares.
+    /// Waits until these nodes are open. Nodes with HSMs or key files get no operator shares.
     pub fn open_all(&self, ids: &[&str]) {
-        match self.has_hsms() {
+        match self.has_hsms() || self.key_file("n1").symlink_metadata().is_ok() {
             true => ids.iter().for_each(|id| self.wait_state(id, "open")),
             false => self.unseal_all(ids),
         }
@@ -69,6 +71,19 @@ impl Cluster {
         self.nodes.push(node);
         self.attach_hsm(id);
         self.restart(id);
+    }
+
+    /// The default place of a node's key for the seal `file`.
+    pub fn key_file(&self, id: &str) -> PathBuf {
+        self.node(id).config.with_file_name("seal.key")
+    }
+
+    /// Writes a new key to [`Cluster::key_file`].
+    pub fn write_key_file(&self, id: &str) {
+        let path = self.key_file(id);
+        let _ = std::fs::remove_file(&path);
+        let key = FileKey::generate(&mut SystemEntropy).to_text();
+        conclave_pki::write_private(&path, key.as_bytes()).unwrap();
     }
 
     /// Changes `[seal] type` for the node's next start.

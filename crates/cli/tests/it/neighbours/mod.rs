@@ -49,6 +49,7 @@ test_rows! {
     name_server: rows::name_server::ROW,
     hsm: rows::seals::HSM,
     sealing_kms: rows::seals::KMS,
+    key_file: rows::seals::KEY_FILE,
     issuer: rows::issuer::ROW,
     linked_domain: rows::linked_domain::ROW,
     time_source: rows::time_source::ROW,

@@ -2,6 +2,7 @@
 
 mod hardening;
 mod hsm;
+mod key_file;
 pub mod kms;
 mod lockouts;
 mod memory;

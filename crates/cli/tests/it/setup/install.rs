@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::site::{Site, install, on};
 use crate::common::mode;
 use crate::harness::files::read_tree;
-use crate::harness::run_with_input;
+use crate::harness::{Cluster, run_with_input};
 
 const CONFIG: &str = "n1/etc/conclave.toml";
 
@@ -81,4 +81,32 @@ fn an_empty_node_gets_new_files_and_keeps_its_domain_id() {
     site.ok(&install("n1"));
     let config = site.read(CONFIG);
     assert!(config.contains("elsewhere") && config.contains(&new), "{config}");
+}
+
+#[test]
+fn the_key_of_the_seal_file_is_generated_once_and_never_for_a_stored_share() {
+    const KEY: &str = "n1/etc/seal.key";
+    let site = Site::new(&["n1"]);
+    let hsm = ", pkcs11 = { module = '/missing.so', slot = 0, pin_env = 'P' }";
+    site.describe(&format!("seal = {{ type = 'file'{hsm} }}"));
+    site.ok("cluster configure --new-ca");
+    let before = read_tree(&site.path("n1/etc"));
+    site.fails(&install("n1"), 1, "seal.pkcs11.module");
+    assert_eq!(read_tree(&site.path("n1/etc")), before);
+
+    site.edit("cluster.toml", hsm, "");
+    site.ok("cluster configure");
+    site.ok(&install("n1"));
+    let key = site.read(KEY);
+    assert_eq!((key.len(), mode(&site.path(KEY))), (45, 0o600));
+    site.ok(&install("n1"));
+    assert_eq!(site.read(KEY), key);
+
+    let mut member = Cluster::start_with(1, &["--seal", "file"]);
+    member.kill("n1");
+    fs::remove_dir_all(site.path("n1/data")).unwrap();
+    fs::rename(&member.node("n1").data_dir, site.path("n1/data")).unwrap();
+    fs::remove_file(site.path(KEY)).unwrap();
+    site.fails(&install("n1"), 1, "seal.key is missing");
+    assert!(!site.path(KEY).exists());
 }

@@ -1,13 +1,14 @@
-//! `[seal]`: the protection of this node's share, and the settings of its HSM or KMS.
+//! `[seal]`: the protection of this node's share, and the settings of its HSM, KMS or key file.
 //!
 //! The *seal* encrypts the node's Shamir share of the root key on disk. With `operator`, k people
-//! must unseal the node after each start. With `pkcs11`, a key in an HSM decrypts the share, and
-//! with `kms` a key in another KMS.
+//! must unseal the node after each start. With `pkcs11`, a key in an HSM decrypts the share, with
+//! `kms` a key in another KMS, and with `file` a key in a file on this machine.
 //!
 //! A stored share names its own seal. So `type = "operator"` may be combined with `[seal.pkcs11]`:
 //! a node on its way back to operator shares needs the HSM until the share is rewrapped. A node
 //! on its way to another KMS key has the old key in `[seal.previous_kms]`.
 
+mod file;
 mod kms;
 
 use std::path::{Path, PathBuf};
@@ -17,6 +18,8 @@ use conclave_remote_kms::KmsSettings;
 use conclave_seal::{SealId, SealKind};
 use serde::Deserialize;
 
+pub(crate) use self::file::KeySource;
+use self::file::RawFile;
 use self::kms::{KmsSection, RawKms, TrustedPath};
 use crate::config::error::{ConfigError, Warnings};
 
@@ -32,6 +35,7 @@ pub(super) struct RawSeal {
     pkcs11: Option<RawPkcs11>,
     kms: Option<RawKms>,
     previous_kms: Option<RawKms>,
+    file: Option<RawFile>,
 }
 
 /// `[seal.pkcs11]` before validation.
@@ -61,6 +65,7 @@ enum RawKind {
     Operator,
     Pkcs11,
     Kms,
+    File,
 }
 
 /// `[seal]`, checked.
@@ -74,6 +79,8 @@ pub struct Seal {
     pub kms: Option<KmsSettings>,
     /// Another key than in `kms`, which only shares from before a change still use.
     pub previous_kms: Option<KmsSettings>,
+    /// `[seal.file]`, or its defaults under `type = "file"`.
+    pub(crate) file: Option<KeySource>,
 }
 
 impl Seal {
@@ -98,11 +105,15 @@ impl Seal {
                 expected: "is also the key of [seal.kms]; for new credentials or endpoints, change only that section",
             });
         }
+        let is_file = matches!(raw.r#type, Some(RawKind::File));
+        let file = raw.file.or_else(|| is_file.then(RawFile::default));
+        let file = file.map(|raw| KeySource::check(raw, trusted)).transpose()?;
         let lacks_section = |kind: SealKind, expected| {
             Err(ConfigError::Value { key: "seal.type", value: kind.as_str().to_owned(), expected })
         };
         let id = match (raw.r#type, &kms) {
             (None | Some(RawKind::Operator), _) => SealId::Operator,
+            (Some(RawKind::File), _) => SealId::File,
             (Some(RawKind::Pkcs11), _) if pkcs11.is_some() => SealId::Pkcs11,
             (Some(RawKind::Pkcs11), _) => {
                 let expected =
@@ -119,8 +130,18 @@ impl Seal {
             warnings.add("seal.type", "is missing, so operators must unseal this node in spite of [seal.pkcs11]; write type = \"pkcs11\", or type = \"operator\"");
         } else if raw.r#type.is_none() && (kms.is_some() || previous_kms.is_some()) {
             warnings.add("seal.type", "is missing, so operators must unseal this node in spite of its KMS key; write type = \"kms\", or type = \"operator\"");
+        } else if raw.r#type.is_none() && file.is_some() {
+            warnings.add("seal.type", "is missing, so operators must unseal this node in spite of [seal.file]; write type = \"file\", or type = \"operator\"");
         }
-        Ok(Self { id, pkcs11, kms, previous_kms })
+        Ok(Self { id, pkcs11, kms, previous_kms, file })
+    }
+
+    /// The file with the key for new shares. `None` with another seal, or with a credential.
+    pub fn key_file(&self) -> Option<&Path> {
+        match (&self.id, &self.file) {
+            (SealId::File, Some(KeySource::File(path))) => Some(path),
+            _ => None,
+        }
     }
 
     /// The configured KMS keys, each with the name of its section.
@@ -214,11 +235,14 @@ fn check_variable_name(text: String) -> Result<String, ConfigError> {
     })
 }
 
-fn check_credential_name(text: String) -> Result<String, ConfigError> {
-    let fits = (1..=NAME_LEN_MAX).contains(&text.len())
+fn is_credential_name(text: &str) -> bool {
+    (1..=NAME_LEN_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-        && !text.starts_with('.');
-    if fits {
+        && !text.starts_with('.')
+}
+
+fn check_credential_name(text: String) -> Result<String, ConfigError> {
+    if is_credential_name(&text) {
         return Ok(text);
     }
     Err(ConfigError::Value {
@@ -250,7 +274,7 @@ mod tests {
     fn operator_is_the_default_and_a_token_may_stand_beside_it() {
         assert_eq!(
             parse("").unwrap(),
-            Seal { id: SealId::Operator, pkcs11: None, kms: None, previous_kms: None }
+            Seal { id: SealId::Operator, pkcs11: None, kms: None, previous_kms: None, file: None }
         );
         let back = parse(&GOOD.replace("type = \"pkcs11\"", "type = \"operator\"")).unwrap();
         assert_eq!(back.id, SealId::Operator);
@@ -274,6 +298,21 @@ mod tests {
         assert_eq!(settings.token, TokenSelector::Slot(3));
         assert_eq!(settings.pin, PinSource::Credential("hsm.pin".to_owned()));
         assert_eq!(settings.iv, IvSource::Token);
+    }
+
+    #[test]
+    fn the_seal_file_has_one_source_for_its_key() {
+        assert_eq!(parse("type = 'file'").unwrap().key_file(), Some(Path::new("seal.key")));
+        let credential = parse("type = 'file'\nfile.key_credential = 'seal'").unwrap();
+        assert_eq!(credential.file, Some(KeySource::Credential("seal".to_owned())));
+        assert_eq!(credential.key_file(), None);
+        let leaving = parse(&format!("{GOOD}\n[file]")).unwrap();
+        assert!(leaving.file.is_some() && leaving.key_file().is_none());
+
+        let both = parse("file = { key_file = 'a', key_credential = 'b' }").unwrap_err();
+        assert!(both.contains("either key_file or key_credential"), "{both}");
+        let key_itself = parse("file.key_credential = 'c2VjcmV0='").unwrap_err();
+        assert!(key_itself.contains("key_credential") && !key_itself.contains("c2Vj"));
     }
 
     #[test]

@@ -75,6 +75,7 @@ pub const TARGETS: &[Target] = &[
     share::RESUME_STATEMENT,
     share::CIPHERTEXT,
     share::ENROLMENT_TOKEN,
+    share::SEAL_KEY,
     residency::RESIDENCY_CHANGE,
     text::SAVED_TEXT,
     text::CONFIG_TOML,

@@ -8,9 +8,9 @@ use conclave_kms::KeyId;
 use conclave_kms::ciphertext::{Envelope, Header, encrypt};
 use conclave_kms::params::EncryptionContext;
 use conclave_proto::seal::SignedApproval;
-use conclave_seal::OperatorKeyRecord;
 use conclave_seal::operator::resume;
 use conclave_seal::operator_share::OperatorShare;
+use conclave_seal::{FileKey, OperatorKeyRecord};
 use conclave_store::{Kind, RecordId, View};
 use prost::Message;
 
@@ -38,7 +38,22 @@ pub(super) const CIPHERTEXT: Target =
 pub(super) const ENROLMENT_TOKEN: Target =
     Target { name: "enrolment_token", run: token, valid: tokens, smoke_cases: 5_000 };
 
+pub(super) const SEAL_KEY: Target =
+    Target { name: "seal_key", run: seal_key, valid: seal_keys, smoke_cases: 18_000 };
+
 const PREFIX: &str = "conclave-operator-share-1:";
+
+/// Each key has only one spelling.
+fn seal_key(input: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(input);
+    let Ok(key) = FileKey::parse(&text) else { return false };
+    assert_eq!(key.to_text().trim(), text.trim());
+    true
+}
+
+fn seal_keys() -> Vec<Vec<u8>> {
+    vec![FileKey::generate(&mut entropy()).to_text().as_bytes().to_vec()]
+}
 
 /// The input is the text of a share, or a binary body that gets the prefix and a valid checksum.
 fn operator_share(input: &[u8]) -> bool {

@@ -107,6 +107,7 @@ each![
     resume_statement,
     ciphertext,
     enrolment_token,
+    seal_key,
     residency_change,
     saved_text,
     config_toml,

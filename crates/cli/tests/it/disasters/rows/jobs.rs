@@ -85,6 +85,11 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
             Row::new("opening with an HSM", ALWAYS, |_| probe(opens_again)).at(Phase::Regrown),
         ),
         job(
+            &[],
+            Row::new("opening with a key file", ALWAYS, |_| probe(opens_with_key_file))
+                .at(Phase::Regrown),
+        ),
+        job(
             &["share check"],
             Row::new("checks of the node shares", ALWAYS, |_| probe(checks_shares))
                 .at(Phase::Regrown),
@@ -234,6 +239,16 @@ fn opens_again(site: &mut Site) -> Result<(), String> {
     site.cluster.kill("n3");
     site.cluster.restart("n3");
     eventually(|| require(site.node_status("n3")["state"] == "open", "n3 is not open"))
+}
+
+fn opens_with_key_file(site: &mut Site) -> Result<(), String> {
+    site.cluster.kill("n2");
+    site.cluster.restart("n2");
+    eventually(|| {
+        let status = site.cluster.own_status("n2").unwrap_or_default();
+        require(status["state"] == "open" && status["seal"] == "file", "n2 is not open")?;
+        site.attempt("key list").map(drop)
+    })
 }
 
 fn checks_shares(site: &mut Site) -> Result<(), String> {

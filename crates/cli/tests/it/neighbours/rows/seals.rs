@@ -1,8 +1,9 @@
-//! The HSM or the KMS that unseals each node.
+//! The HSM, the KMS or the key file that unseals each node.
 
 use conclave_hsm_faults::control::{Control, Faults};
 
 use crate::harness::Cluster;
+use crate::harness::faults::mount::Mount;
 use crate::neighbours::nodes::{self, ALL, call, eventually, require};
 use crate::neighbours::row::{Cell, Failure, Fixture, Row, Symptom, on_each_node};
 use crate::seals::kms::mock_aws::{MockAws, Outage};
@@ -12,6 +13,7 @@ use crate::seals::kms::{pin_own_domain, write_private, write_seal};
 pub const CREDENTIALS_FILE: &str = "aws-credentials";
 pub const KMS_FAILED: Symptom = on_each_node("kms-failed", "KMS");
 const HSM_FAILED: Symptom = on_each_node("hsm-failed", "HSM");
+const KEY_FILE_FAILED: Symptom = on_each_node("key-file-failed", "key file");
 const CKR_DEVICE_ERROR: u64 = 0x30;
 const CKR_DEVICE_MEMORY: u64 = 0x31;
 
@@ -36,6 +38,53 @@ pub const KMS: Row = Row {
     empty: Cell::reports(&[KMS_FAILED]),
     ..HSM
 };
+
+pub const KEY_FILE: Row = Row {
+    name: "key file of the seal",
+    start: start_with_key_files,
+    hangs: Cell::reports(&[on_each_node("neighbour-hanging", "seal.key"), KEY_FILE_FAILED]),
+    fails: Cell::reports(&[KEY_FILE_FAILED]),
+    full: Cell::Impossible("nodes only read it"),
+    empty: Cell::reports(&[KEY_FILE_FAILED]),
+    ..HSM
+};
+
+struct KeyFiles {
+    mount: Mount,
+    cluster: Cluster,
+}
+
+fn start_with_key_files() -> Box<dyn Fixture> {
+    let mount = Mount::create(4);
+    let mut cluster = nodes::start_with("", &["--seal", "file"], &[]);
+    nodes::reconfigure(&mut cluster, |cluster, id| {
+        nodes::move_files(cluster, id, &["seal.key"], &mount.path());
+    });
+    wait_for_unattended_restart(&cluster);
+    Box::new(KeyFiles { mount, cluster })
+}
+
+impl Fixture for KeyFiles {
+    fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    fn inject(&mut self, failure: Failure) {
+        failure.inject_into(&mut self.mount);
+    }
+
+    fn assert_effect(&mut self, _: Failure) {
+        assert_no_unattended_restart(&self.cluster);
+    }
+
+    fn repair(&mut self, _: Failure) {
+        self.mount.repair();
+    }
+
+    fn wait_caught_up(&mut self, _: Failure, _: &[&str]) {
+        wait_for_unattended_restart(&self.cluster);
+    }
+}
 
 struct Hsms {
     cluster: Cluster,

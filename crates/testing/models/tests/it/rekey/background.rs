@@ -74,6 +74,7 @@ impl Node {
     fn keep_files(&mut self, kept: Set) {
         self.files = self.files.and(kept);
         self.files_in_hsm = self.files_in_hsm.and(kept);
+        self.files_under_key_file = self.files_under_key_file.and(kept);
         self.files_after_theft = self.files_after_theft.and(kept);
     }
 
@@ -110,6 +111,12 @@ impl Node {
 
     pub(super) fn is_connected(&self, peer: &Node) -> bool {
         self.accepts(peer) && peer.accepts(self)
+    }
+
+    /// Whether the node has an automatic seal, and the share `number` is not under it.
+    pub(super) fn must_rewrap(&self, number: u8) -> bool {
+        let has_other_key = self.files_under_key_file.has(number) != self.has_key_file;
+        self.has_hsm && (!self.files_in_hsm.has(number) || has_other_key)
     }
 
     /// Lets the HSM unwrap what the node asks for. It has no key for the shares in `lost`.
@@ -220,11 +227,15 @@ impl State {
                 self.commit(me, committed.with_newest(pending));
             }
             Task::Rewrap => {
-                (node.has_hsm && node.files != node.files_in_hsm).then_some(())?;
+                node.files.iter().any(|number| node.must_rewrap(number)).then_some(())?;
                 let shares = rules::shares_to_rewrap(&node).map(|number| number.0 as u8);
-                let mut shares = shares.filter(|number| !node.files_in_hsm.has(*number));
+                let mut shares = shares.filter(|number| node.must_rewrap(*number));
                 let number = shares.next().filter(|_| node.administers())?;
                 self.node_mut(me).files_in_hsm = node.files_in_hsm.with(number);
+                self.node_mut(me).files_under_key_file = match node.has_key_file {
+                    true => node.files_under_key_file.with(number),
+                    false => node.files_under_key_file.without(number),
+                };
             }
         }
         Some(())
@@ -254,6 +265,7 @@ impl State {
         let with_share = |files: Set, is_such| if is_such { files.with(number) } else { files };
         node.files = node.files.with(number);
         node.files_in_hsm = with_share(node.files_in_hsm, node.has_hsm);
+        node.files_under_key_file = with_share(node.files_under_key_file, node.has_key_file);
         node.files_after_theft = with_share(node.files_after_theft, plan.after_theft);
         node.drop_abandoned_shares();
         node.add_roots(Set(0).with(number));
@@ -295,6 +307,9 @@ impl State {
             node.is_up = false;
             // The approval of another seal ends with the process.
             node.has_hsm = node.files.iter().next_back().is_none_or(|it| node.files_in_hsm.has(it));
+            if let Some(newest) = node.files.iter().next_back() {
+                node.has_key_file = node.files_under_key_file.has(newest);
+            }
         }
     }
 }

@@ -138,7 +138,7 @@ fn check_all_voters(state: State) -> Result<(), String> {
             "does not finish the rekey"
         } else if node.files.iter().any(|number| !node.is_active(epoch(number))) {
             "keeps the share of a failed rekey"
-        } else if node.has_hsm && !node.files_in_hsm.has(newest.number) {
+        } else if node.must_rewrap(newest.number) {
             "does not change its seal"
         } else {
             continue;

@@ -29,7 +29,9 @@ struct Bounds {
     generations: u8,
     /// Whether the nodes have HSMs, and not the seal `operator`.
     has_hsms: bool,
-    /// Whether one node may change from the seal `operator` to an HSM.
+    /// Whether key files take the place of these HSMs.
+    has_key_files: bool,
+    /// Whether one node may change its seal: from an HSM to a key file, or else to an HSM.
     changes_seal: bool,
     /// Whether the feature level has the wraps of a pending rekey.
     has_wraps: bool,
@@ -44,6 +46,7 @@ const HSMS: Bounds = Bounds {
     slow_nodes: 0,
     generations: 2,
     has_hsms: true,
+    has_key_files: false,
     changes_seal: false,
     has_wraps: true,
     has_old_dealers: false,
@@ -112,6 +115,14 @@ fn nobody_is_locked_out_in_any_order_of_all_steps() {
 fn nobody_is_locked_out_by_a_change_of_the_seal() {
     let changing = Bounds { changes_seal: true, ..OPERATORS };
     assert_holds(Bounds { rekeys: 1, ..changing }, Bounds { crashes: 2, ..changing });
+}
+
+#[test]
+fn nobody_is_locked_out_by_a_change_between_a_key_file_and_an_hsm() {
+    for has_key_files in [true, false] {
+        let changing = Bounds { changes_seal: true, has_key_files, ..HSMS };
+        assert_holds(Bounds { rekeys: 1, ..changing }, Bounds { crashes: 2, ..changing });
+    }
 }
 
 #[test]

@@ -175,12 +175,16 @@ pub(super) struct Node {
     pub(super) id: u8,
     pub(super) is_slow: bool,
     pub(super) is_up: bool,
-    /// The seal of its next share.
+    /// Whether its next share gets an automatic seal.
     pub(super) has_hsm: bool,
+    /// Whether that seal is a key file, which the rules treat as an HSM.
+    pub(super) has_key_file: bool,
     /// The records as it has applied them.
     pub(super) records: Records,
     pub(super) files: Set,
     pub(super) files_in_hsm: Set,
+    /// Those of `files_in_hsm` that the key file encrypts.
+    pub(super) files_under_key_file: Set,
     pub(super) files_after_theft: Set,
     pub(super) unwrapped: Set,
     pub(super) roots: Set,

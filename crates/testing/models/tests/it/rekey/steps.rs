@@ -101,9 +101,11 @@ impl Model for Rekeying {
                     is_slow: slow.has(id),
                     is_up,
                     has_hsm,
+                    has_key_file: self.bounds.has_key_files,
                     records,
                     files,
                     files_in_hsm: if has_hsm { files } else { Set(0) },
+                    files_under_key_file: if self.bounds.has_key_files { files } else { Set(0) },
                     files_after_theft: Set(0),
                     unwrapped: files,
                     roots: files,
@@ -175,7 +177,9 @@ impl Rekeying {
         }
         if self.bounds.changes_seal && !state.has_changed_seal {
             let mut after = State { has_changed_seal: true, ..state.clone() };
-            after.node_mut(at).has_hsm = true;
+            let node = after.node_mut(at);
+            node.has_key_file = node.has_hsm && !node.has_key_file;
+            node.has_hsm = true;
             emit(Step::ChangeSeal { node: at }, after);
         }
         if let Some(pending) = committed.epochs.pending {
@@ -322,6 +326,8 @@ impl Rekeying {
             let node = state.node_mut(node);
             (node.files, node.files_in_hsm, node.files_after_theft) = Default::default();
             (node.records, node.has_hsm) = (committed, self.bounds.has_hsms);
+            node.files_under_key_file = Set(0);
+            node.has_key_file = self.bounds.has_key_files;
         }
         let slow = members.and(state.those(|node| node.is_slow));
         let is_reserved = committed.last_dealt > committed.epochs.newest().number;
