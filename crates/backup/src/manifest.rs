@@ -152,6 +152,7 @@ impl Manifest {
             location,
             verified_ms: 0,
             journal: None,
+            data_disk_of: String::new(),
         }
     }
 

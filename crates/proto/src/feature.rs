@@ -123,6 +123,8 @@ define_features! {
     MachineServices: 26, "the record that machines share a principal";
     /// A key in a file protects a node's share. An older node could not read the record of the rekey.
     FileSeal: 26, "the seal file";
+    /// The record of a backup names the data disk that holds it. An older node would drop that name.
+    BackupDisks: 26, "the disk of a backup";
 }
 
 impl Feature {

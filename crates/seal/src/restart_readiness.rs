@@ -8,7 +8,9 @@
 //!
 //! Only recent evidence counts: a share that nobody has proved counts as lost. Two ways depend on
 //! the same operators, so the number of ways is no safety margin. [`assess`] therefore also tries
-//! each single loss.
+//! each single loss. A backup on the data disk of a node is lost with that node.
+
+use std::collections::BTreeSet;
 
 use conclave_input::time::DAY_MS;
 use conclave_proto::record::{Backups, ShareCheckResult, ShareProofs, VerifiedBackup};
@@ -83,8 +85,14 @@ pub fn assess(evidence: &Evidence) -> RestartReadiness {
         let left = Assets { operators: all.operators - 1, ..all };
         losses.push((format!("operator share {}", share.share), left));
     }
+    let backup_data_disks = evidence.backup_data_disks();
     for node in &node_shares {
-        let left = Assets { hsms: all.hsms - hsms(node), disks: all.disks - disks(node), ..all };
+        let left = Assets {
+            hsms: all.hsms - hsms(node),
+            disks: all.disks - disks(node),
+            has_backup: all.has_backup && backup_data_disks != [node.node.as_str()],
+            ..all
+        };
         losses.push((format!("node {}", node.node), left));
     }
     losses.push(("the backup".to_owned(), Assets { has_backup: false, ..all }));
@@ -102,6 +110,7 @@ pub fn assess(evidence: &Evidence) -> RestartReadiness {
             .zip(evidence.key_version_after)
             .is_some_and(|(newest, after)| newest.log_index <= after.0),
         recovery_ms: Some(evidence.last_recovery.time_ms),
+        backup_data_disks,
         ..RestartReadiness::default()
     }
 }
@@ -152,6 +161,17 @@ impl Evidence {
         self.backups.backups.iter().max_by_key(|it| {
             (self.last_recovery.precedes(it.log_index), it.operator_generation, it.time_ms)
         })
+    }
+
+    /// The nodes whose data disks hold the fresh backups, unless such a backup is somewhere else.
+    fn backup_data_disks(&self) -> Vec<String> {
+        let backups = self.backups.backups.iter();
+        let fresh = backups.filter(|it| self.backup_state(it) == BackupState::Fresh);
+        let nodes: BTreeSet<&str> = fresh.map(|it| it.data_disk_of.as_str()).collect();
+        match nodes.contains("") {
+            true => Vec::new(),
+            false => nodes.into_iter().map(str::to_owned).collect(),
+        }
     }
 
     fn backup_state(&self, newest: &VerifiedBackup) -> BackupState {

@@ -144,6 +144,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         findings: node.findings.list(),
         hsm_status: hosted.auto_seals.hsm().map(HsmToken::status).unwrap_or_default(),
         kms_seal,
+        has_backup_schedule: node.config.backup.is_some(),
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
         drill_id: hosted.leased_drill().or_omit().map(|drill| drill.id).unwrap_or_default(),
@@ -397,6 +398,7 @@ pub(crate) async fn fetch_member_status(
         report.findings.clear();
         report.followers.clear();
         report.kms_seal = None;
+        report.has_backup_schedule = false;
         report.activity = None;
         report.detail.insert_str(0, "unverified: ");
         if !report.hsm_status.is_empty() {
@@ -459,6 +461,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         journal_checked_start: report.journal_checked_start,
         hsm_status: report.hsm_status,
         kms_seal: report.kms_seal,
+        has_backup_schedule: report.has_backup_schedule,
         activity: report.activity,
         has_quorum: report.has_quorum,
         checkpoint_index: report.checkpoint_index,

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use conclave_pki::Expiry;
-use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
+use conclave_proto::v1::{
+    BackupState, NodeShareState, NodeStatus, RestartReadiness, StatusResponse,
+};
 use conclave_seal::SealKind;
 
 use super::advice::{explain_no_quorum, find_outdated_reporter};
@@ -256,6 +258,13 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
 
 fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
     let Some(readiness) = &status.restart_readiness else { return };
+    if let Some(id) = find_only_disk(readiness) {
+        let message = format!(
+            "the data and all recent backups are on one disk of {id}, so the loss of {id} loses every key"
+        );
+        let next = "set `to` under `[backup]` to a bucket or to a directory on another machine, and restart the node";
+        problems.push(Problem::warning(Code::BackupOnDataDisk, id, message, next));
+    }
     let time = utc(readiness.backup_ms);
     let (code, message) = match readiness.backup() {
         BackupState::Fresh if readiness.backup_lacks_key_version => (
@@ -283,7 +292,16 @@ fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
     problems.push(Problem::warning(code, "", message, next));
 }
 
+/// The only node, if its data disk also holds all recent backups.
+fn find_only_disk(readiness: &RestartReadiness) -> Option<&str> {
+    match (&readiness.node_shares[..], &readiness.backup_data_disks[..]) {
+        ([share], [node]) if share.node == *node => Some(node.as_str()),
+        _ => None,
+    }
+}
+
 fn check_journal(seen: &Observation, problems: &mut Vec<Problem>) {
+    problems.extend(journal::check_mode(&seen.status));
     problems.extend(journal::check_backlog(&seen.status, *seen.time_ms.start()));
 }
 
@@ -302,8 +320,13 @@ fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &
             format!("only the HSMs can open the domain, and no backup can be restored: {counts}");
         problems.push(Problem::warning(Code::TooFewOperators, "", message, next));
     }
-    if !readiness.single_losses.is_empty() {
-        let losses = readiness.single_losses.join(" or ");
+    // A single share is a choice, and a backup on the only disk has a problem of its own.
+    let only_share = (status.operator_shares == 1).then(|| "operator share 1".to_owned());
+    let stated = [only_share, find_only_disk(readiness).map(|id| format!("node {id}"))];
+    let mut losses = readiness.single_losses.clone();
+    losses.retain(|loss| !stated.iter().flatten().any(|it| it == loss));
+    if !losses.is_empty() {
+        let losses = losses.join(" or ");
         let message = format!("the domain could not open again after the loss of {losses}");
         let next = "add a margin: prove more operator shares, repair the HSMs, and make a backup";
         problems.push(Problem::warning(Code::SingleLoss, "", message, next));

@@ -63,6 +63,8 @@ codes! {
     BackupMissing = "backup-missing",
     BackupOld = "backup-old",
     BackupLacksKey = "backup-lacks-key",
+    BackupOnDataDisk = "backup-on-data-disk",
+    JournalOff = "journal-off",
     JournalBehind = "journal-behind",
     NoWayToReopen = "no-way-to-reopen",
     TooFewOperators = "too-few-operators",

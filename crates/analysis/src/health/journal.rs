@@ -1,6 +1,7 @@
 //! The state of the *key journal*, which copies each change into the backup repository.
 
 use conclave_kms::journal::JournalMode;
+use conclave_proto::Feature;
 use conclave_proto::v1::{JournalStatus, StatusResponse};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -75,6 +76,17 @@ pub fn find_problems(status: &StatusResponse, now_ms: u64) -> Vec<Problem> {
     let mut problems = Vec::from_iter(check_backlog(status, now_ms));
     problems.extend(findings::problems_of(findings::JOURNAL, status));
     problems
+}
+
+/// The journal needs the repository of a schedule. A site without one gets `backup-lacks-key`.
+pub(super) fn check_mode(status: &StatusResponse) -> Option<Problem> {
+    let is_possible = Feature::KeyJournal.is_in(status.feature_level)
+        && status.nodes.iter().any(|node| node.has_backup_schedule);
+    let message =
+        "the key journal is off, so a restore loses every key and change since the last backup";
+    let next = "give all nodes the same repository in `[backup]`, and run `conclave backup journal set follow`";
+    (is_possible && !is_on(of(status)?))
+        .then(|| Problem::warning(Code::JournalOff, "", message.to_owned(), next))
 }
 
 /// Judges by the records, and so also notices a leader that hangs without a finding.

@@ -4,6 +4,7 @@ use conclave_kms::access::BuiltInRole;
 use conclave_proto::CertificateState;
 use conclave_proto::v1::{CertificateInfo, PrincipalInfo};
 
+use super::choices::Choice;
 use super::code::Code;
 use super::problem::Problem;
 
@@ -17,11 +18,8 @@ pub fn check_second_person<'a>(
     let may_approve = |it: &&PrincipalInfo| {
         if requires_marks { it.marked } else { BuiltInRole::has_administrator(&it.roles) }
     };
-    let may_sign_in = |principal: &&PrincipalInfo| {
-        let mut known = inventory.iter().filter(|it| it.name == principal.name).peekable();
-        known.peek().is_none() || known.any(|it| it.is_in(CertificateState::Valid))
-    };
-    let people: Vec<_> = principals.filter(may_approve).filter(may_sign_in).collect();
+    let people: Vec<_> =
+        principals.filter(may_approve).filter(|it| may_sign_in(it, inventory)).collect();
     let mut roles = people.iter().flat_map(|it| &it.roles);
     let (who, next_step) = match requires_marks {
         true => (
@@ -43,9 +41,50 @@ pub fn check_second_person<'a>(
     Some(Problem::warning(Code::SecondPersonMissing, "", message, next_step))
 }
 
+/// The choice of a first account in which one operator is the only marked person, while a single
+/// share can approve a second one. It takes the place of [`check_second_person`].
+pub fn find_sole_operator<'a>(
+    principals: impl Iterator<Item = &'a PrincipalInfo>,
+    inventory: &[CertificateInfo],
+    operator_threshold: u32,
+) -> Option<Choice> {
+    let marked: Vec<_> = principals.filter(|it| it.marked).collect();
+    let [only] = marked[..] else { return None };
+    let is_operator = only.roles.iter().any(|role| role == BuiltInRole::Operator.name());
+    (operator_threshold == 1 && is_operator && may_sign_in(only, inventory)).then(|| Choice {
+        code: "one-person",
+        message: format!(
+            "{} is the only marked person, so what needs two people takes the operator share or the offline CA",
+            only.name
+        ),
+    })
+}
+
+fn may_sign_in(principal: &PrincipalInfo, inventory: &[CertificateInfo]) -> bool {
+    let mut known = inventory.iter().filter(|it| it.name == principal.name).peekable();
+    known.peek().is_none() || known.any(|it| it.is_in(CertificateState::Valid))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_marked_operator_is_a_choice_only_with_a_single_share() {
+        let person = |role: &str| PrincipalInfo {
+            roles: vec![role.to_owned()],
+            marked: true,
+            ..Default::default()
+        };
+        for (people, threshold, is_choice) in [
+            (vec![person("operator")], 1, true),
+            (vec![person("operator")], 3, false),
+            (vec![person("auditor")], 1, false),
+            (vec![person("operator"), person("operator")], 1, false),
+        ] {
+            assert_eq!(find_sole_operator(people.iter(), &[], threshold).is_some(), is_choice);
+        }
+    }
 
     #[test]
     fn an_account_needs_an_operator_and_a_second_person_who_can_sign_in() {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::choices::Choice;
 use super::code::Code;
 use super::problem::{Problem, Severity};
 
@@ -12,6 +13,8 @@ use super::problem::{Problem, Severity};
 pub struct Report {
     /// The problems of the completed checks.
     pub checks: Vec<(&'static str, Vec<Problem>)>,
+    /// What the site has given up on purpose.
+    pub choices: Vec<Choice>,
     /// The differences from the baseline.
     pub changes: Vec<String>,
     /// The checks that were not made in full, each with the missing part.
@@ -28,13 +31,16 @@ impl Report {
     }
 
     /// Lists new and solved problems as changes. A new warning is a failure of the change, except
-    /// for the mixed versions of a rolling upgrade, and for keys that clients have created meanwhile.
+    /// for the mixed versions of a rolling upgrade, for warnings that nodes of 0.5 cannot cause, and
+    /// for keys that clients have created meanwhile.
     pub fn compare_problems(&mut self, before: &[Problem]) {
         let now = self.problems();
         let solved = before.iter().filter(|old| !now.iter().any(|new| new.is_same(old)));
         self.changes.extend(solved.map(|old| format!("solved: {}", old.message)));
         for problem in self.checks.iter_mut().flat_map(|(_, problems)| problems) {
-            let is_expected = problem.is(Code::MixedVersions) || problem.may_come_with_use();
+            let of_upgrade = [Code::MixedVersions, Code::JournalOff, Code::BackupOnDataDisk];
+            let is_expected =
+                of_upgrade.iter().any(|code| problem.is(*code)) || problem.may_come_with_use();
             if !is_expected && !before.iter().any(|old| old.is_same(problem)) {
                 problem.severity = Severity::Failure;
                 self.changes.push(format!("new: {}", problem.message));

@@ -94,6 +94,7 @@ pub fn to_json(readiness: &RestartReadiness) -> Value {
         "node_shares": node_shares.collect::<Vec<_>>(),
         "backup": word(readiness.backup().as_str_name(), "BACKUP_STATE_"),
         "last_backup": time(readiness.backup_ms),
+        "backup_data_disks": readiness.backup_data_disks,
         "restorable_until": readiness.restorable_until_ms.and_then(time),
         "backup_lacks_key_version": readiness.backup_lacks_key_version,
         "journal": readiness.journal.as_ref().map(journal::to_json),

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::health::{
-    Baseline, Code, Observation, Problem, Report, Severity, find_outdated_reporter,
+    Baseline, Code, Observation, Problem, Report, Severity, find_choices, find_outdated_reporter,
     restart_readiness, run_checks, versions,
 };
 use conclave_input::{Limit, read_text};
-use conclave_inspect::health::{check_history, check_policies};
+use conclave_inspect::health::{PolicyCheck, check_history, check_policies};
 use conclave_proto::Exception;
 use conclave_proto::v1::FindingKind;
 use serde_json::json;
@@ -31,7 +31,7 @@ pub(crate) struct DoctorArgs {
     /// After a change: compare with this file. New warnings and lost history are failures.
     #[arg(long, value_name = "FILE")]
     after: Option<PathBuf>,
-    /// Exit with 1 after warnings too.
+    /// Exit with 1 after warnings too. Choices, such as a single node, are no warnings.
     #[arg(long)]
     strict: bool,
 }
@@ -60,7 +60,11 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
     let is_unproven = app.domain().is_some() && !is_proven;
     let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };
 
-    let mut report = Report { checks: run_checks(&seen), ..Report::default() };
+    let mut report = Report {
+        checks: run_checks(&seen),
+        choices: find_choices(&seen.status),
+        ..Report::default()
+    };
     if args.before.is_some() || baseline.is_some() {
         status::require_first_account(&seen.status)?;
     }
@@ -92,8 +96,10 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         report.not_checked.insert("policies", "all policies, because of the suspension".to_owned());
     } else if report.is_serving() {
         let reader = app.client_without_request_id()?;
-        let (problems, gap) = app.wait("reading the policies", check_policies(&reader)).await;
+        let PolicyCheck { problems, choices, gap } =
+            app.wait("reading the policies", check_policies(&reader)).await;
         report.checks.push(("policies", problems));
+        report.choices.extend(choices);
         report.not_checked.extend(gap.map(|gap| ("policies", gap)));
     }
     finish(&report, app, args, Some(&seen))
@@ -117,6 +123,7 @@ fn finish(
     let mut json = json!({
         "ok": is_ok,
         "problems": problems,
+        "choices": report.choices,
         "changes": report.changes,
         "not_checked": report.not_checked,
         "disk_days_left": first_full.map(|(days, _)| days),
@@ -127,6 +134,9 @@ fn finish(
         write!(out, "{}", account.heading())?;
         write_checks(report, out)?;
         writeln!(out)?;
+        for choice in &report.choices {
+            writeln!(out, "choice: {}", printable(&choice.message))?;
+        }
         for change in &report.changes {
             writeln!(out, "changed  {}", printable(change))?;
         }

@@ -13,7 +13,7 @@ use conclave_audit::subject::subject_name;
 use conclave_client::{Client, ClientError};
 use conclave_input::time::now_ms;
 use conclave_inspect::access::load;
-use conclave_inspect::health::{check_policies, fetch_status};
+use conclave_inspect::health::{PolicyCheck, check_policies, fetch_status};
 use conclave_kms::access::BuiltInRole;
 use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, QuotaUse, StatusRequest, StatusResponse,
@@ -265,7 +265,7 @@ pub(super) async fn links(call: Call) -> CallResult<Vec<Link>> {
 
 pub(super) async fn review_policies(call: Call) -> CallResult<PolicyReview> {
     call.report("Reading the policies…", None);
-    let (problems, gap) = check_policies(call.client()).await;
+    let PolicyCheck { problems, gap, .. } = check_policies(call.client()).await;
     Ok(PolicyReview { problems, gap })
 }
 

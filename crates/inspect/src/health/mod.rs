@@ -10,7 +10,7 @@ use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, StatusRequest, StatusResponse};
 use tokio::task::JoinSet;
 
-pub use self::policies::check_policies;
+pub use self::policies::{PolicyCheck, check_policies};
 
 /// The timeout for the status of an open node. The node itself waits up to 2 s for the other nodes,
 /// and up to 2 s for an earlier caller.

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use conclave_analysis::access::Model;
-use conclave_analysis::health::{Code, Problem, check_access_keys, check_second_person};
+use conclave_analysis::health::{
+    Choice, Code, Problem, check_access_keys, check_second_person, find_sole_operator,
+};
 use conclave_client::Client;
 use conclave_proto::CaState;
-use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
+use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse, StatusRequest};
 
 use crate::access::{Review, review};
 use crate::enrolments::fetch_inventory;
@@ -16,8 +18,18 @@ use crate::enrolments::fetch_inventory;
 const TIME_MAX: Duration = Duration::from_secs(20);
 const NEXT_STEP: &str = "follow the advice for each statement; `conclave policy check --stored` checks all policies again";
 
-/// Returns the problems, and a sentence about the policies that were not checked.
-pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
+/// The result of [`check_policies`].
+pub struct PolicyCheck {
+    /// All are warnings.
+    pub problems: Vec<Problem>,
+    /// About the account's people.
+    pub choices: Vec<Choice>,
+    /// A sentence about the policies that were not checked.
+    pub gap: Option<String>,
+}
+
+/// Reads and checks as much as the caller's rights allow.
+pub async fn check_policies(client: &Client) -> PolicyCheck {
     let failed = |reason: String| Review { gaps: vec![reason], ..Review::default() };
     let limit = TIME_MAX.max(client.timeout() / 3 * 2);
     let Review { policies, mut gaps, account, model } =
@@ -31,6 +43,7 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
             }
         };
     let mut problems = Vec::new();
+    let mut choices = Vec::new();
     for policy in policies {
         for warning in policy.warnings.iter().filter(|warning| warning.is_defect) {
             let subject = format!("{}#{}", policy.place, warning.statement);
@@ -54,7 +67,9 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
                 problems
                     .extend(check_enrolment_rule(&reply.value).filter(|_| !account.is_further()));
                 if let Some(model) = people {
-                    problems.extend(check_people(client, model, &reply.value, &mut gaps).await);
+                    problems.extend(
+                        check_people(client, model, &reply.value, &mut gaps, &mut choices).await,
+                    );
                 }
             }
             Err(error) => {
@@ -69,7 +84,7 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
         )
     });
     let parts: Vec<_> = others.into_iter().chain((!gaps.is_empty()).then_some(own)).collect();
-    (problems, (!parts.is_empty()).then(|| parts.join("; ")))
+    PolicyCheck { problems, choices, gap: (!parts.is_empty()).then(|| parts.join("; ")) }
 }
 
 /// Without marks, the first account can get a second person by itself, because it has the offline CA.
@@ -78,6 +93,7 @@ async fn check_people(
     model: &Model,
     ca: &GetIssuingCaResponse,
     gaps: &mut Vec<String>,
+    choices: &mut Vec<Choice>,
 ) -> Option<Problem> {
     if !model.account.is_further() && !ca.requires_marks {
         return None;
@@ -92,7 +108,19 @@ async fn check_people(
             Vec::new()
         }
     };
-    check_second_person(model.principals.values(), &inventory, ca.requires_marks)
+    let problem = check_second_person(model.principals.values(), &inventory, ca.requires_marks)?;
+    if !model.account.is_further()
+        && let Ok(status) = client.status(StatusRequest { local_only: true }).await
+        && let Some(choice) = find_sole_operator(
+            model.principals.values(),
+            &inventory,
+            status.value.operator_threshold,
+        )
+    {
+        choices.push(choice);
+        return None;
+    }
+    Some(problem)
 }
 
 fn check_enrolment_rule(ca: &GetIssuingCaResponse) -> Option<Problem> {

@@ -75,6 +75,28 @@ fn each_way_needs_its_threshold_and_the_last_way_names_its_single_losses() {
 }
 
 #[test]
+fn a_backup_on_a_data_disk_is_lost_with_that_disk() {
+    let backup = |node: &str, time_ms| VerifiedBackup {
+        time_ms,
+        operator_generation: 2,
+        data_disk_of: node.to_owned(),
+        ..Default::default()
+    };
+    let local = || backup("n1", NOW_MS);
+    for (nodes, backups, losses, disks) in [
+        (1, vec![local()], "node n1", "n1"),
+        (1, vec![backup("", NOW_MS - 3 * DAY_MS), local()], "node n1", "n1"),
+        (1, vec![backup("", NOW_MS - DAY_MS), local()], "", ""),
+        (3, vec![local()], "", "n1"),
+    ] {
+        let backups = Backups { backups, ..Backups::default() };
+        let readiness = assess(&Evidence { backups, ..evidence(4, &[None; 3][..nodes]) });
+        assert_eq!(readiness.single_losses.join(", "), losses);
+        assert_eq!(readiness.backup_data_disks.join(", "), disks);
+    }
+}
+
+#[test]
 fn evidence_expires_and_does_not_count_ahead_of_its_time() {
     let all = with_backup(evidence(5, &[Some(Unwrapped); 3]));
     for (now_ms, expected) in [

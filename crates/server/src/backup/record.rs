@@ -1,9 +1,14 @@
 //! The replicated list of verified backups, from which every node knows the age of the newest
 //! backup.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
 use conclave_api::error::{RequestError, invalid};
 use conclave_audit::parameters::Step;
 use conclave_backup::backup_id;
+use conclave_neighbour::Neighbour;
+use conclave_proto::Feature;
 use conclave_proto::record::{Backups, VerifiedBackup};
 use conclave_store::{View, Write, public};
 use prost::Message;
@@ -64,6 +69,30 @@ pub(crate) fn add_backup(
     drop_oldest(&mut backups);
     let writes = vec![Write::put(id, Backups { backups, ..Backups::default() }.encode_to_vec())];
     Ok(ListUpdate { guards: Guards::from([(id, view.guard(&id))]), writes, parameters })
+}
+
+/// The value of `data_disk_of` for `backup`, if it was written to `folder`: the name of this node if
+/// it sees the backup on the file system of its data directory. An empty name proves nothing,
+/// because two file systems may share a disk.
+pub(crate) async fn find_data_disk(
+    hosted: &HostedDomain,
+    backup: &VerifiedBackup,
+    folder: &Path,
+) -> String {
+    if !Feature::BackupDisks.is_in(hosted.feature_level()) {
+        return String::new();
+    }
+    let id = backup_id(backup.time_ms, backup.log_index);
+    let manifest = folder.join(format!("backups/{id}.manifest"));
+    let data = hosted.dir.path.clone();
+    let compare = move || {
+        let device = |path: PathBuf| path.metadata().ok().map(|found| found.dev());
+        device(manifest).is_some_and(|it| Some(it) == device(data))
+    };
+    match Neighbour::new("the directory of a new backup").call(compare).await {
+        Ok(true) => hosted.name.clone(),
+        Ok(false) | Err(_) => String::new(),
+    }
 }
 
 /// Shortens the list. Frequent backups to other places must not displace the key journal's backup.

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{
-    BackupError, BackupSource, Catalog, CreatedBackup, Manifest, Pruned, Repository, Segment,
-    SharedSegments,
+    BackupError, BackupSource, Catalog, CreatedBackup, Location, Manifest, Pruned, Repository,
+    Segment, SharedSegments,
 };
 use conclave_history::JournalTerms;
 use conclave_proto::record::VerifiedBackup;
@@ -28,7 +28,7 @@ use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use crate::backup::access::{AccessError, RepositoryAccess};
-use crate::backup::record::{ListUpdate, add_backup};
+use crate::backup::record::{ListUpdate, add_backup, find_data_disk};
 use crate::backup::source::{segment_file, stream_backup};
 use crate::config::BackupSchedule;
 use crate::execute::system_events::{
@@ -274,7 +274,11 @@ impl BackupJob<'_> {
             self.access.confirm(repository).await?;
         }
         let location = self.access.label();
-        let backup = VerifiedBackup { journal: manifest.journal, ..manifest.to_record(location) };
+        let mut backup =
+            VerifiedBackup { journal: manifest.journal, ..manifest.to_record(location) };
+        if let Location::Folder(folder) = &self.schedule.to {
+            backup.data_disk_of = find_data_disk(&self.host.hosted, &backup, folder).await;
+        }
         let mut attempts_left = 10;
         loop {
             let ListUpdate { guards, writes, parameters } =

@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status};
 use super::procedure_call::{Gate, ProcedureCall, Quorum, respond_when_saved};
 use crate::admin::procedure::AdminProcedure;
 use crate::backup::journal::import::import_keys;
-use crate::backup::record::{ListUpdate, add_backup};
+use crate::backup::record::{ListUpdate, add_backup, find_data_disk};
 use crate::backup::source::{CHUNK_BYTES, segment_file, stream_backup};
 use crate::execute::commit::COMMIT_TIMEOUT;
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
@@ -167,8 +167,14 @@ async fn record_backup(
         procedure.end(Some(&failure), Vec::new()).await;
         return Ok(());
     };
+    // The caller may run on this node's machine.
+    let folder = std::path::Path::new(&backup.location);
+    let data_disk_of = match folder.is_absolute() {
+        true => find_data_disk(procedure.hosted, &backup, folder).await,
+        false => String::new(),
+    };
     // The caller's repository need not be the one that the nodes use.
-    let backup = VerifiedBackup { journal: None, ..backup };
+    let backup = VerifiedBackup { journal: None, data_disk_of, ..backup };
     let ListUpdate { guards, writes, parameters } = add_backup(procedure.hosted, backup)?;
     procedure.commit_result(guards, writes, &parameters, &[]).await?;
     Ok(())

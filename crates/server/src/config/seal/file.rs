@@ -8,6 +8,7 @@ use conclave_neighbour::Neighbour;
 use conclave_seal::FileKey;
 use serde::Deserialize;
 
+use super::credential::is_credential_name;
 use super::kms::TrustedPath;
 use crate::config::error::ConfigError;
 
@@ -42,7 +43,7 @@ impl KeySource {
                 let path = path.unwrap_or_else(|| KEY_FILE_DEFAULT.into());
                 trusted("seal.file.key_file", path).map(Self::File)
             }
-            (None, Some(name)) if super::is_credential_name(&name) => Ok(Self::Credential(name)),
+            (None, Some(name)) if is_credential_name(&name) => Ok(Self::Credential(name)),
             // The value may be the key itself, by mistake.
             (None, Some(_)) => Err(ConfigError::Value {
                 key: "seal.file.key_credential",

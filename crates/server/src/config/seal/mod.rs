@@ -8,6 +8,7 @@
 //! a node on its way back to operator shares needs the HSM until the share is rewrapped. A node
 //! on its way to another KMS key has the old key in `[seal.previous_kms]`.
 
+mod credential;
 mod file;
 mod kms;
 
@@ -18,6 +19,7 @@ use conclave_remote_kms::KmsSettings;
 use conclave_seal::{SealId, SealKind};
 use serde::Deserialize;
 
+use self::credential::is_credential_name;
 pub(crate) use self::file::KeySource;
 use self::file::RawFile;
 use self::kms::{KmsSection, RawKms, TrustedPath};
@@ -233,12 +235,6 @@ fn check_variable_name(text: String) -> Result<String, ConfigError> {
         value: "(not shown)".to_owned(),
         expected: "takes the name of an environment variable (letters, digits and '_'), not the PIN",
     })
-}
-
-fn is_credential_name(text: &str) -> bool {
-    (1..=NAME_LEN_MAX).contains(&text.len())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-        && !text.starts_with('.')
 }
 
 fn check_credential_name(text: String) -> Result<String, ConfigError> {

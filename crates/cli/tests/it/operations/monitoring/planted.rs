@@ -42,7 +42,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
 
     // Init proves no share.
     (1..=5).for_each(|share| expect_unproved(&mut observer, share));
-    observer.add("too-few-operators", "TooFewOperators");
+    observer.add("too-few-operators", "TooFewOperators").add("journal-off", "");
     assert_eq!(ways(&observer, &cluster), json!(["hsm"]));
 
     // The holder of share 5 misses the second round of proofs.
