@@ -112,6 +112,17 @@ impl Repository {
         Ok(ids)
     }
 
+    /// Writes and deletes a small object beside the folders, to test the right to do so.
+    ///
+    /// # Errors
+    /// If the store refuses either.
+    pub async fn test_write(&self) -> Result<(), BackupError> {
+        const OBJECT: &str = "write-test";
+        let written = self.storage.write(OBJECT, io::Cursor::new(OBJECT)).await;
+        written.map_err(|error| self.location.failed("write to", error))?;
+        self.storage.delete(OBJECT).await.map_err(|error| self.location.failed("delete in", error))
+    }
+
     /// Checks that the backup `id` exists. This needs no listing, so a restore works even if the
     /// listing fails.
     pub(crate) async fn require(&self, id: &str) -> Result<(), BackupError> {

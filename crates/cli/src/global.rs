@@ -2,13 +2,14 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use conclave_client::settings::variables;
 pub(crate) use conclave_client::settings::variables::find_ignored_domain_variable;
 use conclave_client::{Endpoint, EndpointError, RequestId};
-use conclave_pki::domain::DomainId;
+use conclave_pki::{TlsFiles, domain::DomainId};
 
 use crate::output::Format;
 use crate::time::{SECOND, count_of};
@@ -69,6 +70,33 @@ pub(crate) struct GlobalOptions {
 }
 
 impl GlobalOptions {
+    /// Only the format of these options, with another connection.
+    pub(crate) fn with_connection(
+        &self,
+        endpoints: &[String],
+        domain_id: Option<DomainId>,
+        tls: TlsFiles,
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            typed: TypedArguments::default(),
+            profile: None,
+            profiles: None,
+            endpoints: Some(endpoints.join(",")),
+            domain_id,
+            recovery_file: None,
+            ca_cert: Some(tls.ca),
+            client_cert: Some(tls.cert),
+            client_key: Some(tls.key),
+            session_file: None,
+            audit_key: None,
+            audit_archive: None,
+            output: self.output,
+            timeout: timeout.as_secs().max(self.timeout),
+            request_id: None,
+        }
+    }
+
     /// An empty variable counts as absent. An empty flag does not, because a script has then lost
     /// its domain.
     pub(crate) fn profile_name(&self) -> Option<&str> {

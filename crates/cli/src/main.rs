@@ -121,7 +121,7 @@ async fn dispatch(app: &App, command: Command) -> Result<(), CliError> {
         Command::Console(args) => commands::console::run(app, args).await,
         Command::Agent(args) => agent::run(app, args).await,
         #[cfg(target_os = "linux")]
-        Command::Cluster(command) => commands::cluster::run(app, &command),
+        Command::Cluster(command) => commands::cluster::run(app, &command).await,
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Certificate(command) => commands::certificate::run(app, command).await,
         #[cfg(target_os = "linux")]

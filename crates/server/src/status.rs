@@ -233,6 +233,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     response.clients_held_since_ms = hosted.clients_held_since_ms().or_omit();
     response.recovery_point = hosted.roster().or_omit().recovery_point().cloned();
     let roster = hosted.roster().or_omit();
+    response.removed_nodes = roster.removed_names().to_vec();
     if let Some(epochs) = hosted.share_epochs().or_omit() {
         response.share_epoch = epochs.complete.number.0;
         response.share_threshold = epochs.complete.threshold.into();

@@ -19,6 +19,7 @@ use serde::Deserialize;
 use toml::Table;
 
 use crate::host::Host;
+use crate::ssh_target::SshTarget;
 use crate::terms::{FirstAccount, RawAccount, RawIssuer, RawIssuingCa, Terms};
 use crate::text::{SetupError, decode, parse_toml, refuse};
 
@@ -61,6 +62,8 @@ pub struct Description {
     pub operator: PrincipalName,
     /// The other first principals, sorted by name.
     pub clients: Vec<Client>,
+    /// The agents that `conclave cluster up` installs, sorted by client, each on another machine.
+    pub agents: Vec<Agent>,
     /// The allowed regions, which include the region of each node.
     pub placement: Option<Placement>,
     /// At least one, in the order of the file.
@@ -82,6 +85,15 @@ pub struct Client {
     pub roles: Vec<BuiltInRole>,
 }
 
+/// The agent of an application.
+#[derive(Clone, Debug)]
+pub struct Agent {
+    /// One of [`Description::clients`], and neither an operator nor a person.
+    pub client: PrincipalName,
+    /// The application's machine.
+    pub ssh: SshTarget,
+}
+
 /// A node and its machine.
 #[derive(Clone, Debug)]
 pub struct Node {
@@ -89,6 +101,8 @@ pub struct Node {
     pub name: NodeName,
     /// Where clients and other nodes reach the node.
     pub address: Host,
+    /// Where `conclave cluster up` logs in.
+    pub ssh: SshTarget,
     /// The address that the listeners bind.
     pub listen: IpAddr,
     /// Used by no other listener at the same address.
@@ -99,6 +113,13 @@ pub struct Node {
     pub region: Option<RegionName>,
     /// Overrides [`Description::settings`].
     pub(crate) settings: Table,
+}
+
+impl Node {
+    /// The URL of the node's API.
+    pub fn endpoint(&self) -> String {
+        format!("https://{}", self.address.with_port(self.ports.api))
+    }
 }
 
 /// The TCP ports of a node, all above 0.
@@ -168,6 +189,7 @@ impl Description {
             shares: raw.shares,
             operator: parse_value("operator", &raw.operator)?,
             clients: raw.clients.into_iter().map(parse_client).collect::<Result<_, _>>()?,
+            agents: raw.agents.into_iter().map(parse_agent).collect::<Result<_, _>>()?,
             placement,
             nodes: nodes.collect::<Result<_, _>>()?,
             balancer: raw.balancer.map(parse_balancer).transpose()?,
@@ -178,6 +200,7 @@ impl Description {
             join_audit(&mut description.settings, audit)?;
         }
         description.check_names()?;
+        description.check_agents()?;
         description.check_addresses()?;
         description.check_regions()?;
         description.check_balancer()?;
@@ -206,6 +229,31 @@ impl Description {
             if !seen.insert(name) {
                 return refuse(format!(
                     "the name {name} is used twice; the operator, the clients and the nodes need different names"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Every caller of an agent acts as its client, who must therefore not count as a person.
+    fn check_agents(&self) -> Result<(), SetupError> {
+        let people = self.terms.issuing_ca.as_ref().map_or(&[][..], |ca| &ca.people);
+        let mut hosts = BTreeSet::new();
+        for Agent { client: name, ssh } in &self.agents {
+            let Some(client) = self.clients.iter().find(|client| client.name == *name) else {
+                return refuse(format!(
+                    "agents.{name}: list {name} under `clients`, with its roles"
+                ));
+            };
+            if client.roles.contains(&BuiltInRole::Operator) || people.contains(&name.to_string()) {
+                return refuse(format!(
+                    "agents.{name}: an operator or a person cannot be an agent's client"
+                ));
+            }
+            if !hosts.insert(&ssh.host) {
+                return refuse(format!(
+                    "agents.{name}: {} has another agent already, and the package runs only one",
+                    ssh.host
                 ));
             }
         }
@@ -268,6 +316,8 @@ struct RawDescription {
     operator: String,
     #[serde(default)]
     clients: BTreeMap<String, Vec<String>>,
+    #[serde(default)]
+    agents: BTreeMap<String, String>,
     regions: Option<Vec<String>>,
     survive: Option<String>,
     home: Option<String>,
@@ -292,6 +342,7 @@ struct RawDescription {
 struct RawNode {
     name: String,
     address: String,
+    ssh: Option<String>,
     listen: Option<IpAddr>,
     #[serde(default)]
     ports: RawPorts,
@@ -361,6 +412,11 @@ fn parse_client((name, roles): (String, Vec<String>)) -> Result<Client, SetupErr
     Ok(Client { name, roles })
 }
 
+fn parse_agent((name, ssh): (String, String)) -> Result<Agent, SetupError> {
+    let client: PrincipalName = parse_value("agents", &name)?;
+    Ok(Agent { ssh: parse_value(&format!("agents.{client}"), &ssh)?, client })
+}
+
 fn parse_node(raw: RawNode, ports: Ports) -> Result<Node, SetupError> {
     let name: NodeName = parse_value("nodes", &raw.name)?;
     let key = |field: &str| format!("node {name}: {field}");
@@ -372,7 +428,9 @@ fn parse_node(raw: RawNode, ports: Ports) -> Result<Node, SetupError> {
     });
     let region = raw.region.map(|text| parse_value(&key("region"), &text)).transpose()?;
     let settings = join_settings(&key("settings"), raw.settings, raw.seal, raw.backup)?;
-    Ok(Node { name, address, listen, ports: raw.ports.or(ports), zone: raw.zone, region, settings })
+    let ssh = parse_value(&key("ssh"), raw.ssh.as_ref().unwrap_or(&raw.address))?;
+    let ports = raw.ports.or(ports);
+    Ok(Node { name, address, ssh, listen, ports, zone: raw.zone, region, settings })
 }
 
 fn parse_balancer(raw: RawBalancer) -> Result<Balancer, SetupError> {

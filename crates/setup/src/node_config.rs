@@ -82,6 +82,13 @@ pub(crate) fn settings_of(description: &Description, node: &Node) -> Table {
     settings
 }
 
+/// The text of a setting such as `backup.to`. `None` also if `config` is not TOML.
+pub fn read_setting(config: &str, name: &str) -> Option<String> {
+    let settings = Value::Table(parse_toml(config).ok()?);
+    let value = name.split('.').try_fold(&settings, |value, key| value.get(key))?;
+    value.as_str().map(str::to_owned)
+}
+
 /// The domain id in a configuration.
 ///
 /// # Errors

@@ -45,6 +45,8 @@ pub(crate) struct App {
     spinners: MultiProgress,
     /// Whether a node has answered a change before the key journal had it.
     has_unsaved_change: Arc<AtomicBool>,
+    /// Whether the command is a step of another one, and so prints no result.
+    is_step: bool,
 }
 
 impl App {
@@ -54,7 +56,21 @@ impl App {
             destination: OnceLock::new(),
             spinners: SPINNERS.clone(),
             has_unsaved_change: Arc::default(),
+            is_step: false,
         }
+    }
+
+    /// An app for the steps of a larger command. It has exactly these settings, whatever the
+    /// variables and the profiles say, and prints no results.
+    pub(crate) fn for_steps(
+        &self,
+        endpoints: &[String],
+        domain: Option<DomainId>,
+        tls: TlsFiles,
+        timeout: Duration,
+    ) -> Self {
+        let global = self.global.with_connection(endpoints, domain, tls, timeout);
+        Self { is_step: true, ..Self::new(global) }
     }
 
     pub(crate) fn output(&self) -> Format {
@@ -237,8 +253,8 @@ impl App {
         let has_unsaved_change = Arc::clone(&self.has_unsaved_change);
         let client =
             client.on_unsaved_change(move || has_unsaved_change.store(true, Ordering::Relaxed));
-        if self.output() == Format::Json {
-            // Scripts expect a single JSON object on stderr.
+        // Scripts expect a single JSON object on stderr, and a step expects nodes to restart.
+        if self.output() == Format::Json || self.is_step {
             return client;
         }
         let spinners = self.spinners.clone();
@@ -288,6 +304,9 @@ impl App {
         json: &impl Serialize,
         table: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), CliError> {
+        if self.is_step {
+            return Ok(());
+        }
         let is_unsaved = self.has_unsaved_change.swap(false, Ordering::Relaxed);
         if is_unsaved {
             self.print_warning("warning: the change is in effect, but the key journal has not saved it yet, so a restore would undo it; see `conclave backup journal status`");

@@ -8,13 +8,15 @@ use conclave_kms::identity::{
     IdentityChange, IssuerTerms, KEY_SET_BYTES_MAX, KeySet, KeySource, TrustTerms,
 };
 use conclave_proto::v1::{IssuerInfo, PutIssuerRequest};
-use conclave_setup::{
-    DESCRIPTION_BYTES_MAX, Description, InitialValues, Issuer, IssuerKeys, Node, initial_values,
-};
+use conclave_setup::{DESCRIPTION_BYTES_MAX, Description, InitialValues, Issuer, IssuerKeys, Node};
 
 use crate::{error::CliError, files, output::printable, values::ShareScheme};
 
 pub(crate) const DESCRIPTION_FILE: &str = "cluster.toml";
+/// The file in the directory `setup` with the domain id and the audit key.
+pub(crate) const DOMAIN_ENV_FILE: &str = "domain.env";
+/// The file in the directory `setup` that exists while `operator init` is unfinished.
+pub(crate) const UNFINISHED_INIT_FILE: &str = "unfinished-init";
 /// The file in the directory `setup` with the values that `operator init` has used.
 const INITIAL_FILE: &str = "initial.json";
 
@@ -23,7 +25,8 @@ pub(crate) struct Workspace {
     pub(crate) description: Description,
     pub(crate) shares: Option<ShareScheme>,
     /// The file of the description.
-    path: PathBuf,
+    pub(crate) path: PathBuf,
+    pub(crate) text: String,
 }
 
 /// An issuer of the description, with the contents of its files.
@@ -40,11 +43,16 @@ impl Workspace {
     pub(crate) fn load(path: &Path) -> Result<Self, CliError> {
         let path = if path.is_dir() { path.join(DESCRIPTION_FILE) } else { path.to_owned() };
         let text = read_text(&path, Limit::new("a description", DESCRIPTION_BYTES_MAX))?;
+        Self::parse(path, &text)
+    }
+
+    /// The workspace in which `path` has, or will have, the contents `text`.
+    pub(crate) fn parse(path: PathBuf, text: &str) -> Result<Self, CliError> {
         let description =
             Description::parse(text.as_bytes()).map_err(|error| refuse(&path, error))?;
         let shares = description.shares.as_deref().map(str::parse::<ShareScheme>).transpose();
         let shares = shares.map_err(|error| refuse(&path, format!("shares: {error}")))?;
-        Ok(Self { description, shares, path })
+        Ok(Self { description, shares, path, text: text.to_owned() })
     }
 
     /// The path of a file beside the description.
@@ -57,9 +65,9 @@ impl Workspace {
         self.beside("setup")
     }
 
-    /// Notes the values of `operator init`, so that a later edit gets a warning.
-    pub(crate) fn save_initial_values(&self) -> Result<(), CliError> {
-        let text = format!("{:#}\n", serde_json::json!(initial_values(&self.description)));
+    /// Notes the values that the cluster has got, so that a later edit gets a warning.
+    pub(crate) fn save_initial_values(&self, values: &InitialValues) -> Result<(), CliError> {
+        let text = format!("{:#}\n", serde_json::json!(values));
         files::write_output(
             Some(&self.setup_dir().join(INITIAL_FILE)),
             text.as_bytes(),
@@ -121,8 +129,7 @@ impl Workspace {
 
     /// The API addresses of all nodes.
     pub(crate) fn endpoints(&self) -> Vec<String> {
-        let url = |node: &Node| format!("https://{}", node.address.with_port(node.ports.api));
-        self.description.nodes.iter().map(url).collect()
+        self.description.nodes.iter().map(Node::endpoint).collect()
     }
 
     /// The error for a mistake in the description.

@@ -23,7 +23,7 @@ use crate::{app::App, commands::status, error::CliError, files, output::printabl
 const FILE_BYTES_MAX: usize = 1 << 20;
 const HINT: &str = "give a file that `conclave doctor --before` wrote";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct DoctorArgs {
     /// Before a change: save the state of the cluster in this file.
     #[arg(long, value_name = "FILE", conflicts_with = "after")]
@@ -41,6 +41,15 @@ pub(crate) struct DoctorArgs {
 /// # Errors
 /// After the report: [`CliError::NoQuorum`], or [`CliError::NotDone`] for any other failure.
 pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
+    let (report, seen) = examine(app, args).await?;
+    finish(&report, app, args, seen.as_ref())
+}
+
+/// Runs the checks. There is no observation if no node answers.
+pub(crate) async fn examine(
+    app: &App,
+    args: &DoctorArgs,
+) -> Result<(Report, Option<Observation>), CliError> {
     let baseline = args.after.as_deref().map(read_baseline).transpose()?;
     let (client, tls) = (app.client()?, app.tls()?);
     let client_expiry = Some(tls.expiry().and(tls.issuer_expiry()));
@@ -54,7 +63,7 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
             let next = "start the nodes, and check the endpoints, the network and your certificate";
             let problem = Problem::failure(Code::NoQuorum, "", message, next);
             let report = Report { checks: vec![("quorum", vec![problem])], ..Report::default() };
-            return finish(&report, app, args, None);
+            return Ok((report, None));
         }
     };
     let is_unproven = app.domain().is_some() && !is_proven;
@@ -102,7 +111,7 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         report.choices.extend(choices);
         report.not_checked.extend(gap.map(|gap| ("policies", gap)));
     }
-    finish(&report, app, args, Some(&seen))
+    Ok((report, Some(seen)))
 }
 
 fn finish(

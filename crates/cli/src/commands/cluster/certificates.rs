@@ -3,6 +3,7 @@
 //! A certificate `NAME.pem` in the CA's directory stays as long as it fits the description and the
 //! request. So a company's CA can supply all certificates, and a second run needs no CA key.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -16,7 +17,7 @@ use crate::commands::cluster_workspace::{Workspace, refuse};
 use crate::{error::CliError, files};
 
 /// As for `conclave pki init`.
-const CA_DAYS: u32 = 3650;
+pub(super) const CA_DAYS: u32 = 3650;
 
 /// A file to write. The command writes nothing until all inputs have passed their checks.
 pub(super) struct NewFile {
@@ -64,8 +65,13 @@ struct Subject<'a> {
 pub(super) struct CertificateFolder<'a> {
     workspace: &'a Workspace,
     dir: &'a Path,
-    days: u32,
+    /// The directory of `ca.key`.
+    pub(super) key_dir: &'a Path,
+    /// The validity period of new certificates.
+    pub(super) days: u32,
     now: SystemTime,
+    /// Requests as PEM, by name. They take the place of the files `NAME.csr`.
+    pub(super) requests: BTreeMap<String, String>,
     pub(super) ca_pem: String,
     /// Loaded for the first new certificate.
     ca: Option<CertificateAuthority>,
@@ -93,8 +99,10 @@ impl<'a> CertificateFolder<'a> {
         Ok(Self {
             workspace,
             dir,
+            key_dir: dir,
             days,
             now,
+            requests: BTreeMap::new(),
             ca_pem,
             ca: None,
             new_files: Vec::new(),
@@ -123,7 +131,18 @@ impl<'a> CertificateFolder<'a> {
             NewFile::private(key, "the CA key: keep it offline", issued.key_pem),
             NewFile::public(cert, "the CA certificate, for every client", ca_pem.clone()),
         ];
-        Ok(Self { workspace, dir, days, now, ca_pem, ca, new_files, provided: Vec::new() })
+        Ok(Self {
+            workspace,
+            dir,
+            key_dir: dir,
+            days,
+            now,
+            requests: BTreeMap::new(),
+            ca_pem,
+            ca,
+            new_files,
+            provided: Vec::new(),
+        })
     }
 
     /// The certificate of `node` as PEM. The node's key is never made here.
@@ -224,6 +243,9 @@ impl<'a> CertificateFolder<'a> {
     }
 
     fn read_request(&self, name: &str) -> Result<Option<CertificateRequest>, CliError> {
+        if let Some(pem) = self.requests.get(name) {
+            return Ok(Some(CertificateRequest::from_pem(pem)?));
+        }
         let path = self.request_path(name);
         if !path.exists() {
             return Ok(None);
@@ -271,7 +293,7 @@ impl<'a> CertificateFolder<'a> {
 
     /// `need` says which certificate needs the CA key.
     fn load_ca(&mut self, need: &str) -> Result<&CertificateAuthority, CliError> {
-        let key = self.dir.join("ca.key");
+        let key = self.key_dir.join("ca.key");
         let ca = match self.ca.take() {
             Some(ca) => ca,
             None if key.exists() => {
@@ -285,7 +307,7 @@ impl<'a> CertificateFolder<'a> {
             }
         };
         if ca.cluster() != &self.workspace.description.cluster {
-            let (dir, cluster) = (self.dir.display(), ca.cluster());
+            let (dir, cluster) = (self.key_dir.display(), ca.cluster());
             return Err(self
                 .workspace
                 .refuse(format!("cluster: the CA in {dir} is for {cluster}")));

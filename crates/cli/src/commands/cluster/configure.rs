@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_pki::DAYS_MAX;
+use conclave_pki::{DAYS_MAX, PrincipalName};
 use conclave_server::{Config, ConfigError};
 use conclave_setup::{
     MONITOR, SetupFile, check_archive, haproxy_config, node_config, prometheus_config, review,
@@ -16,6 +16,11 @@ use super::certificates::{CertificateFolder, NewFile};
 use super::machine::failed;
 use crate::commands::cluster_workspace::{DESCRIPTION_FILE, Workspace};
 use crate::{app::App, error::CliError, files, output::printable};
+
+/// The file beside the description in which the operator collects the nodes' start codes.
+pub(super) const START_CODES_FILE: &str = "start-codes";
+/// The validity period of the certificates of nodes and clients.
+pub(super) const DAYS_DEFAULT: u32 = 365;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigureArgs {
@@ -30,7 +35,7 @@ pub(crate) struct ConfigureArgs {
     #[arg(long)]
     new_ca: bool,
     /// The validity period of new certificates.
-    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
+    #[arg(long, default_value_t = DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
     days: u32,
 }
 
@@ -78,7 +83,7 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
         folder.provide_client(&MONITOR.parse()?)?;
     }
     folder.check_keys_differ()?;
-    generated.extend(tool_files(&workspace, &pki)?);
+    generated.extend(tool_files(&workspace, &pki, &description.operator, "")?);
 
     let mut written = folder.new_files;
     written.extend(generated);
@@ -87,7 +92,7 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
 }
 
 /// Passes the configuration of each node through the server's parser. Returns the warnings.
-fn check_configs(workspace: &Workspace) -> Result<Vec<String>, CliError> {
+pub(super) fn check_configs(workspace: &Workspace) -> Result<Vec<String>, CliError> {
     let scratch = tempfile::tempdir().map_err(failed("write to", &std::env::temp_dir()))?;
     let path = scratch.path().join("conclave.toml");
     let mut warnings = Vec::new();
@@ -116,20 +121,25 @@ fn check_configs(workspace: &Workspace) -> Result<Vec<String>, CliError> {
     Ok(warnings)
 }
 
-/// The files for the command line, Prometheus and HAProxy.
-fn tool_files(workspace: &Workspace, pki: &Path) -> Result<Vec<NewFile>, CliError> {
+/// The files for the command line, Prometheus and HAProxy. `more_env` has further lines for the first.
+pub(super) fn tool_files(
+    workspace: &Workspace,
+    pki: &Path,
+    operator: &PrincipalName,
+    more_env: &str,
+) -> Result<Vec<NewFile>, CliError> {
     let (description, dir) = (&workspace.description, workspace.setup_dir());
-    let operator = &description.operator;
     let mut env = files::export_line("CONCLAVE_ENDPOINTS", &workspace.endpoints().join(","));
     for (variable, path) in [
         ("CONCLAVE_CA_CERT", pki.join("ca.pem")),
         ("CONCLAVE_CLIENT_CERT", pki.join(format!("{operator}.pem"))),
         ("CONCLAVE_CLIENT_KEY", pki.join(format!("{operator}.key"))),
-        ("CONCLAVE_START_CODES", workspace.beside("start-codes")),
+        ("CONCLAVE_START_CODES", workspace.beside(START_CODES_FILE)),
     ] {
         let absolute = std::path::absolute(&path).map_err(failed("find", &path))?;
         env.push_str(&files::export_line(variable, &absolute.to_string_lossy()));
     }
+    env.push_str(more_env);
     let mut tools = vec![
         NewFile::public(dir.join("client.env"), format!("the variables of {operator}"), env),
         NewFile::public(

@@ -22,7 +22,7 @@ use super::machine::{Machine, MachineArgs, failed};
 use crate::commands::cluster_workspace::refuse;
 use crate::{app::App, error::CliError, files, output::printable};
 
-const CONFIG_FILE: &str = "conclave.toml";
+pub(super) const CONFIG_FILE: &str = "conclave.toml";
 
 #[derive(Debug, Args)]
 pub(crate) struct InstallArgs {
@@ -182,7 +182,7 @@ fn with_tls_files(config: &str, staged: &[NamedTempFile; 2]) -> Result<String, &
 }
 
 /// Whether the data directory holds a domain, even a damaged or unfinished domain.
-fn has_domain(data_dir: &Path) -> Result<bool, CliError> {
+pub(super) fn has_domain(data_dir: &Path) -> Result<bool, CliError> {
     match data_dir.join("domains").read_dir() {
         Ok(mut entries) => Ok(entries.next().is_some()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -213,6 +213,6 @@ fn provide_dirs(machine: &Machine, config: &Config) -> Result<(), CliError> {
     dirs.into_iter().try_for_each(|dir| machine.provide_dir(dir))
 }
 
-fn read_if_present(path: &Path) -> Result<Option<String>, CliError> {
+pub(super) fn read_if_present(path: &Path) -> Result<Option<String>, CliError> {
     Ok(path.exists().then(|| Config::read_text(path)).transpose()?)
 }

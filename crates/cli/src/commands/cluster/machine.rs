@@ -17,6 +17,8 @@ use crate::{error::CliError, files, output::printable};
 /// The service must reach its files under any umask of the caller.
 const FOLDER_MODE: u32 = 0o755;
 const FILE_MODE: u32 = 0o644;
+/// Works also for a user who cannot enter the program's directory.
+pub(super) const THIS_PROGRAM: &str = "/proc/self/exe";
 
 #[derive(Debug, Args)]
 pub(super) struct MachineArgs {
@@ -26,6 +28,12 @@ pub(super) struct MachineArgs {
     /// The user who runs the node.
     #[arg(long, value_name = "NAME", default_value = "conclave")]
     user: String,
+}
+
+impl MachineArgs {
+    pub(super) fn new(dir: &str, user: &str) -> Self {
+        Self { dir: dir.into(), user: user.to_owned() }
+    }
 }
 
 /// A machine on which the caller may act for the node's user.
@@ -46,6 +54,15 @@ impl Machine {
         }
         create_public_dir(dir).map_err(failed("create", dir))?;
         Ok(Self { dir: dir.clone(), uid, gid })
+    }
+
+    /// A command that runs as the node's user.
+    pub(super) fn command_as_user(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        if geteuid().as_raw() != self.uid {
+            command.uid(self.uid).gid(self.gid);
+        }
+        command
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -105,12 +122,8 @@ impl Machine {
     /// Runs `conclave server --check` as the node's user, because root can read files that the node
     /// cannot read. Returns the warnings.
     pub(super) fn check_config(&self, config: &Path) -> Result<Vec<String>, CliError> {
-        // The user may lack access to the directory of this program.
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = self.command_as_user(THIS_PROGRAM);
         command.args(["--output", "json", "server", "--check", "--config"]).arg(config);
-        if geteuid().as_raw() != self.uid {
-            command.uid(self.uid).gid(self.gid);
-        }
         let output = command.stdin(Stdio::null()).output().map_err(failed("check", config))?;
         let text = |value: &Value| printable(value.as_str().unwrap_or_default());
         if !output.status.success() {

@@ -5,7 +5,8 @@
 //! 3. `install`, on each machine, unpacks the setup file.
 //! 4. After `conclave operator init`, `set-domain-id` binds each machine to the new domain.
 //!
-//! No command calls a node. The crate `conclave-setup` has the parsers and the generators.
+//! `up` runs these steps and those that follow, through a `session` on each machine. No other
+//! command calls a node. The crate `conclave-setup` has the parsers and the generators.
 
 mod certificates;
 mod configure;
@@ -13,16 +14,30 @@ mod install;
 mod machine;
 mod request;
 mod seal_key;
+mod session;
+mod up;
 
 use clap::Subcommand;
 
 use self::configure::ConfigureArgs;
 use self::install::{InstallArgs, SetDomainIdArgs};
 use self::request::RequestArgs;
+use self::session::SessionArgs;
+use self::up::UpArgs;
 use crate::{app::App, error::CliError};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
+    /// Set up a cluster on this machine, or on others through ssh; or make it match its description.
+    ///
+    /// Each machine needs the package, and ssh must lead to root, or to a user with sudo without a
+    /// password. The command checks all machines before it changes any. After an interruption, repeat it.
+    ///
+    /// A new cluster leaves the directory `safe`, with the CA's key and the operator shares.
+    Up(UpArgs),
+    /// The part of `up` that runs on each machine. Its messages are no stable interface.
+    #[command(hide = true)]
+    Session(SessionArgs),
     /// On a node's machine: create the node's private key, and print a certificate request.
     ///
     /// Save the output as NAME.csr beside the description. A second run keeps the key.
@@ -38,8 +53,10 @@ pub(crate) enum ClusterCommand {
     SetDomainId(SetDomainIdArgs),
 }
 
-pub(crate) fn run(app: &App, command: &ClusterCommand) -> Result<(), CliError> {
+pub(crate) async fn run(app: &App, command: &ClusterCommand) -> Result<(), CliError> {
     match command {
+        ClusterCommand::Up(args) => up::run(app, args).await,
+        ClusterCommand::Session(args) => session::run(args).await,
         ClusterCommand::Request(args) => request::run(app, args),
         ClusterCommand::Configure(args) => configure::run(app, args),
         ClusterCommand::Install(args) => install::run(app, args),

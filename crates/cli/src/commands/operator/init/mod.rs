@@ -23,7 +23,7 @@ use conclave_inspect::health::query_open_nodes;
 use conclave_pki::domain::DomainId;
 use conclave_proto::v1::{InitPlan, PlacementStatus, StatusRequest, StatusResponse};
 use conclave_seal::operator_share::OperatorShare;
-use conclave_setup::edited_keys;
+use conclave_setup::{edited_keys, initial_values};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -33,7 +33,7 @@ use super::shares::{
 };
 use crate::{
     app::App,
-    commands::cluster_workspace::Workspace,
+    commands::cluster_workspace::{DOMAIN_ENV_FILE, Workspace},
     commands::placement::{InitialPlacement, goal_line, placement_json},
     error::CliError,
     files,
@@ -41,9 +41,6 @@ use crate::{
     start_codes::StartCodes,
     values::{Member, ShareScheme},
 };
-
-/// The file in the directory `setup` with the domain id and the audit key.
-const DOMAIN_ENV_FILE: &str = "domain.env";
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
@@ -334,7 +331,7 @@ fn save_variables(app: &App, workspace: &Workspace, domain: &Initialized) -> Res
     let env = files::export_line("CONCLAVE_DOMAIN_ID", &domain.domain_id)
         + &files::export_line("CONCLAVE_AUDIT_KEY", &domain.audit_key);
     let path = workspace.setup_dir().join(DOMAIN_ENV_FILE);
-    workspace.save_initial_values()?;
+    workspace.save_initial_values(&initial_values(&workspace.description))?;
     files::write_output(Some(&path), env.as_bytes(), files::PUBLIC)?;
     app.print_warning(&format!("\n{} has both variables.", path.display()));
     Ok(())

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use conclave_input::{Limit, read_text};
 use conclave_pki::domain::DomainId;
 
-use crate::commands::cluster_workspace::Workspace;
+use crate::commands::cluster_workspace::{UNFINISHED_INIT_FILE, Workspace};
 use crate::commands::operator::shares::DOMAIN_ID_FILE;
 use crate::{error::CliError, files};
 
@@ -53,7 +53,7 @@ pub(super) fn set_aside(dir: &Path, id: DomainId) -> Result<PathBuf, CliError> {
 }
 
 fn note_path(workspace: &Workspace) -> PathBuf {
-    workspace.setup_dir().join("unfinished-init")
+    workspace.setup_dir().join(UNFINISHED_INIT_FILE)
 }
 
 fn read_id(path: &Path) -> Result<Option<DomainId>, CliError> {

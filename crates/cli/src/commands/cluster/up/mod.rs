@@ -1,0 +1,169 @@
+//! `conclave cluster up`: runs the steps from empty machines to a cluster, or those that an existing
+//! cluster lacks.
+//!
+//! `conclave_setup::up` has the rules. Here, `survey` collects their facts, and `steps` carries out
+//! their plan, on the `machines` and in the `cluster`. `directory` has the files on this machine.
+
+mod cluster;
+mod connection;
+mod directory;
+mod machines;
+mod steps;
+mod summary;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_backup::Location;
+use conclave_setup::up::{
+    Facts, InitProgress, Plan, ROUNDS_MAX, SAFE, Step, first_description, plan,
+};
+use conclave_setup::{SshTarget, check_archive, review_edits};
+
+use self::cluster::Cluster;
+use self::directory::Directory;
+use self::machines::Machines;
+use super::configure::check_configs;
+use crate::commands::cluster_workspace::{DESCRIPTION_FILE, Workspace, refuse};
+use crate::{app::App, error::CliError, output::printable};
+
+#[derive(Debug, Args)]
+pub(crate) struct UpArgs {
+    /// The machines of a new cluster, for which the command writes cluster.toml. By default, those in
+    /// cluster.toml, or this machine alone.
+    #[arg(value_name = "[USER@]HOST")]
+    hosts: Vec<SshTarget>,
+    /// Where a new cluster keeps its backups and its audit archive: s3://BUCKET/PREFIX, or a directory
+    /// that all machines mount. For S3, the nodes get your AWS_* variables. By default, each node
+    /// keeps backups on its own disk.
+    #[arg(long, value_name = "LOCATION")]
+    backup_to: Option<Location>,
+    /// The directory with the CA's key and the operator shares. By default, `safe`.
+    #[arg(long, value_name = "DIR")]
+    safe: Option<PathBuf>,
+    /// Change an existing cluster without a prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn run(app: &App, args: &UpArgs) -> Result<(), CliError> {
+    let safe = args.safe.clone().unwrap_or_else(|| SAFE.into());
+    let workspace = load_or_describe(args, &safe)?;
+    check_description(app, &workspace)?;
+    let directory = Directory::open(workspace, safe)?;
+    let result = converge(app, &directory, args.yes).await;
+    directory.hand_over();
+    result
+}
+
+/// The description in this directory, or a new one that is not saved yet.
+fn load_or_describe(args: &UpArgs, safe: &std::path::Path) -> Result<Workspace, CliError> {
+    let path = PathBuf::from(DESCRIPTION_FILE);
+    let location = args.backup_to.as_ref().map(ToString::to_string);
+    let hosts = match &args.hosts[..] {
+        [] if path.exists() && location.is_none() => return Workspace::load(&path),
+        [] => vec![connection::own_name().parse().map_err(|error| {
+            CliError::Usage(format!("this machine's name is unusable ({error}); give its address"))
+        })?],
+        hosts => hosts.to_vec(),
+    };
+    let text = first_description(&hosts, location.as_deref());
+    if path.exists() {
+        let workspace = Workspace::load(&path)?;
+        if workspace.text == text {
+            return Ok(workspace);
+        }
+        return Err(workspace.refuse(
+            "describes other machines or settings; edit that file, and run `conclave cluster up` without hosts and --backup-to",
+        ));
+    }
+    if safe.join(DESCRIPTION_FILE).exists() {
+        return Err(refuse(
+            safe,
+            "belongs to an existing cluster; run the command in that cluster's directory, or restore it (guides/restore.md)",
+        ));
+    }
+    Workspace::parse(path, &text)
+}
+
+fn check_description(app: &App, workspace: &Workspace) -> Result<(), CliError> {
+    let description = &workspace.description;
+    check_archive(description).map_err(|error| workspace.refuse(error))?;
+    let mut hosts = BTreeSet::new();
+    if let Some(node) = description.nodes.iter().find(|node| !hosts.insert(&node.ssh.host)) {
+        return Err(
+            workspace.refuse(format!("node {}: each node needs its own machine", node.name))
+        );
+    }
+    check_configs(workspace)?.iter().for_each(|warning| app.report_warning(warning));
+    if workspace.load_initial_values()?.is_none() {
+        workspace.read_issuers()?;
+    }
+    Ok(())
+}
+
+/// Plans and acts in rounds, until no step is left.
+async fn converge(app: &App, directory: &Directory, is_confirmed: bool) -> Result<(), CliError> {
+    let description = &directory.workspace.description;
+    let cluster = Cluster { app, directory, endpoints: directory.workspace.endpoints() };
+    let mut machines = Machines::new(description);
+    let mut done = Vec::new();
+    let mut began_empty = None;
+    app.print_warning("Checking the machines.");
+    for _ in 0..ROUNDS_MAX {
+        // ssh may prompt, so no spinner runs here.
+        let surveyed = survey::survey(&mut machines, &cluster).await;
+        let planned = surveyed.and_then(|mut facts| {
+            let is_empty = facts.nodes.values().all(|node| !node.has_data);
+            facts.is_initialized_now = *began_empty.get_or_insert(is_empty);
+            let refused = |refusal| CliError::NotDone(printable(&format!("{refusal}")));
+            Ok((plan(description, &facts).map_err(refused)?, facts))
+        });
+        let (Plan { steps, mut notes }, facts) =
+            planned.map_err(|error| match done.is_empty() {
+                true => CliError::Hinted(Box::new(error), "Nothing was changed."),
+                false => error,
+            })?;
+        if steps.is_empty() {
+            directory.save_settings()?;
+            steps::save_start_codes(&mut machines, &cluster).await?;
+            if let Some(initial) = directory.workspace.load_initial_values()? {
+                notes.extend(review_edits(&initial, description));
+            }
+            return summary::show(&cluster, &facts, &done, &notes).await;
+        }
+        review_plan(app, &steps, &facts, is_confirmed)?;
+        for step in &steps {
+            app.print_warning(&printable(&format!("- {step}")));
+            steps::carry_out(step, &mut machines, &cluster).await.map_err(|error| match error {
+                CliError::Hinted(..) => error,
+                _ if matches!(step, Step::RequestApprovals(_)) => error,
+                _ => CliError::Hinted(Box::new(error), "Remove the cause, and repeat the command."),
+            })?;
+            done.push(step.to_string());
+        }
+    }
+    Err(CliError::NotDone(
+        "the machines keep changing; check that no other program manages their configuration, and repeat the command".to_owned(),
+    ))
+}
+
+/// Shows the plan for a cluster that may be in use, and asks.
+fn review_plan(
+    app: &App,
+    steps: &[Step],
+    facts: &Facts,
+    is_confirmed: bool,
+) -> Result<(), CliError> {
+    if facts.init != InitProgress::Finished || facts.is_first_setup {
+        return Ok(());
+    }
+    let lines: Vec<_> = steps.iter().map(|step| printable(&format!("  {step}")) + "\n").collect();
+    app.show_for_review(
+        &format!("The cluster exists. The plan:\n{}", lines.concat()),
+        !is_confirmed,
+    )?;
+    if is_confirmed { Ok(()) } else { app.confirm("Carry it out?") }
+}

@@ -1,0 +1,43 @@
+//! The reasons for which `conclave cluster up` changes nothing.
+
+/// A state that needs a person's decision. The texts are names from the description.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum Refusal {
+    #[error(
+        "this cluster was initialized, but none of its nodes has data any more. A new cluster could not decrypt anything; restore this one with the safe and `conclave backup restore` (guides/restore.md)"
+    )]
+    AllDataLost,
+    #[error(
+        "the backup location has backups of an earlier cluster. To get its keys back, use its safe and `conclave backup restore` (guides/restore.md). For a new cluster, choose another location"
+    )]
+    HasBackups,
+    #[error(
+        "the safe has the operator shares of another cluster; keep them, and name a new directory with --safe"
+    )]
+    HasShares,
+    #[error(
+        "{0} has or had a cluster that this directory does not know. Run the command in that cluster's directory, or restore it (guides/restore.md)"
+    )]
+    ForeignNode(String),
+    #[error(
+        "{0} is a member, but its machine has no data. Replace it with `conclave node replace` (guides/nodes.md), and run this command again"
+    )]
+    DataLost(String),
+    #[error(
+        "{node}: a member cannot change `{setting}` in this way; undo the edit, and see guides/nodes.md"
+    )]
+    FixedSetting { node: String, setting: String },
+    #[error(
+        "all nodes with data are running, but none serves with your certificate; run `source setup/client.env` and `conclave doctor`"
+    )]
+    NotServing,
+    #[error(
+        "{0}: the nodes do not all reach the same storage there. Mount one network directory on all machines, or name a bucket"
+    )]
+    NotShared(&'static str),
+    #[error(
+        "the machine of agents.{0} already runs an agent for somebody else; choose another machine"
+    )]
+    ForeignAgent(String),
+}

@@ -1,0 +1,281 @@
+//! Decides which steps are missing.
+
+use conclave_kms::access::BuiltInRole;
+
+use super::facts::{AgentFacts, ClusterFacts, Facts, InitProgress, NodeFacts};
+use super::{Refusal, Step, administrator};
+use crate::description::Description;
+
+/// With another value, a member would lose its data, its identity or its peers.
+const FIXED_SETTINGS: [&str; 5] = ["data_dir", "tls", "peer.advertise", "api.advertise", "zone"];
+
+/// The next steps. Without any, the site matches the description, apart from the notes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// In order.
+    pub steps: Vec<Step>,
+    /// The differences that the command leaves to people.
+    pub notes: Vec<String>,
+}
+
+/// The steps that the facts call for. After them, new facts may call for more.
+///
+/// # Errors
+/// If any step could harm a cluster, or the site cannot work as described.
+pub fn plan(description: &Description, facts: &Facts) -> Result<Plan, Refusal> {
+    let mut planner = Planner { description, facts, plan: Plan::default() };
+    planner.check()?;
+    match &facts.cluster {
+        Some(cluster) => planner.plan_changes(cluster)?,
+        None if planner.nodes().any(|(_, node)| node.has_data) => planner.plan_start()?,
+        None => planner.plan_new_cluster()?,
+    }
+    Ok(planner.plan)
+}
+
+struct Planner<'a> {
+    description: &'a Description,
+    facts: &'a Facts,
+    plan: Plan,
+}
+
+impl<'a> Planner<'a> {
+    /// The nodes that were not removed, in the order of the description.
+    fn nodes(&self) -> impl Iterator<Item = (String, &'a NodeFacts)> + use<'a> {
+        let facts = self.facts;
+        let names = self.description.nodes.iter().map(|node| node.name.to_string());
+        names.filter_map(|name| facts.nodes.get(&name).map(|node| (name, node)))
+    }
+
+    fn add(&mut self, step: Step) {
+        self.plan.steps.push(step);
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        let Facts { init, archive, agents, .. } = self.facts;
+        for (name, node) in self.nodes() {
+            if *init == InitProgress::NotBegun && (node.has_data || node.has_domain_id) {
+                return Err(Refusal::ForeignNode(name));
+            }
+            let is_fixed = |it: &&String| FIXED_SETTINGS.iter().any(|fixed| it.starts_with(fixed));
+            if let Some(setting) = node.changes.iter().find(is_fixed).filter(|_| node.has_data) {
+                return Err(Refusal::FixedSetting { node: name, setting: setting.clone() });
+            }
+        }
+        if archive.is_some_and(|location| !location.is_shared) {
+            return Err(Refusal::NotShared("audit.archive_to"));
+        }
+        match agents.iter().find(|(_, agent)| **agent == AgentFacts::Foreign) {
+            Some((client, _)) => Err(Refusal::ForeignAgent(client.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// No machine has data.
+    fn plan_new_cluster(&mut self) -> Result<(), Refusal> {
+        let Facts { init, backups, has_shares, .. } = self.facts;
+        if matches!(init, InitProgress::Committed | InitProgress::Finished)
+            || self.nodes().any(|(_, node)| node.has_domain_id)
+        {
+            return Err(Refusal::AllDataLost);
+        }
+        if backups.is_some_and(|location| location.has_backups) {
+            return Err(Refusal::HasBackups);
+        }
+        if *init == InitProgress::NotBegun && *has_shares {
+            return Err(Refusal::HasShares);
+        }
+        let Description { operator, clients, terms, .. } = self.description;
+        let mut names = vec![operator.to_string()];
+        names.extend(clients.iter().map(|client| client.name.to_string()));
+        names.extend(terms.operators().cloned());
+        let nodes = self.nodes().map(|(name, _)| name).collect();
+        self.add(Step::Certify { nodes, clients: names });
+        for (name, _) in self.nodes() {
+            self.add(Step::Install(name.clone()));
+            self.add(Step::Start(name));
+        }
+        self.add(Step::Initialize);
+        Ok(())
+    }
+
+    /// Machines have data, but nothing is known about their cluster. It may serve others, so no
+    /// running node is touched.
+    fn plan_start(&mut self) -> Result<(), Refusal> {
+        for (name, node) in self.nodes().filter(|(_, node)| node.has_data && !node.is_running) {
+            if !node.changes.is_empty() {
+                self.add(Step::Reconfigure(name.clone(), node.changes.clone()));
+            }
+            self.add(Step::Start(name));
+        }
+        if self.facts.init != InitProgress::Finished {
+            self.add(Step::Initialize);
+        }
+        if self.plan.steps.is_empty() { Err(Refusal::NotServing) } else { Ok(()) }
+    }
+
+    fn plan_changes(&mut self, cluster: &ClusterFacts) -> Result<(), Refusal> {
+        if cluster.has_journal && self.facts.backups.is_some_and(|location| !location.is_shared) {
+            return Err(Refusal::NotShared("backup.to"));
+        }
+        let new_nodes = self.find_new_nodes(cluster)?;
+        let new_clients = self.find_new_clients(cluster);
+        let needs_files = |node: &NodeFacts| {
+            !node.has_data && (!node.has_certificate || !node.changes.is_empty())
+        };
+        let uninstalled = new_nodes.iter().filter(|(_, node)| needs_files(node));
+        let nodes: Vec<_> = uninstalled.map(|(name, _)| name.clone()).collect();
+        if !nodes.is_empty() || !new_clients.is_empty() {
+            self.add(Step::Certify { nodes, clients: new_clients.clone() });
+        }
+        self.plan_voters(cluster);
+        if self.facts.is_first_setup {
+            self.plan_first_setup(cluster);
+        }
+
+        for (name, node) in &new_nodes {
+            // A restart would void the approvals that share holders have made for this process.
+            let mut needs_start = !node.is_running || (node.is_stale && !node.has_data);
+            if needs_files(node) {
+                self.add(Step::Install(name.clone()));
+                needs_start = true;
+            }
+            if !node.has_data && !node.has_current_domain_id {
+                self.add(Step::SetDomainId(name.clone()));
+                needs_start = true;
+            }
+            if needs_start {
+                self.add(Step::Start(name.clone()));
+            }
+        }
+        let new_nodes: Vec<_> = new_nodes.into_iter().map(|(name, _)| name).collect();
+        if cluster.can_approve && !new_nodes.is_empty() {
+            self.add(Step::AddNodes(new_nodes.clone()));
+        }
+        self.plan.steps.extend(new_clients.iter().cloned().map(Step::CreatePrincipal));
+        self.plan_agents(cluster, &new_clients);
+        if self.facts.is_first_setup {
+            self.plan.steps.extend(self.facts.backups.map(|_| Step::VerifyBackup));
+            self.add(Step::EndFirstSetup);
+        }
+        if !cluster.can_approve && !new_nodes.is_empty() {
+            self.add(Step::RequestApprovals(new_nodes));
+        }
+        Ok(())
+    }
+
+    /// The nodes of the description that do not vote yet, and were never removed.
+    fn find_new_nodes(
+        &mut self,
+        cluster: &ClusterFacts,
+    ) -> Result<Vec<(String, &'a NodeFacts)>, Refusal> {
+        let is_listed =
+            |name: &str| self.description.nodes.iter().any(|it| it.name.as_ref() == name);
+        for name in cluster.members.keys().filter(|name| !is_listed(name)) {
+            self.plan.notes.push(format!(
+                "{name} is a member, but not in the description; list it, or run `conclave node remove {name}`"
+            ));
+        }
+        for name in cluster.removed_nodes.iter().filter(|name| is_listed(name)) {
+            self.plan.notes.push(format!(
+                "{name} was removed from the cluster, and stays removed; delete it from the description, or give a new node a new name"
+            ));
+        }
+        let mut new_nodes = Vec::new();
+        for (name, node) in self.nodes().filter(|(name, _)| !cluster.removed_nodes.contains(name)) {
+            match cluster.members.get(&name) {
+                Some(member) if member.is_voter && node.has_data => {}
+                Some(member) if member.is_voter => return Err(Refusal::DataLost(name)),
+                None if node.has_data => return Err(Refusal::ForeignNode(name)),
+                _ => new_nodes.push((name, node)),
+            }
+        }
+        Ok(new_nodes)
+    }
+
+    /// The cluster refuses the name of a removed principal, so a lost note undoes no removal either.
+    fn find_new_clients(&mut self, cluster: &ClusterFacts) -> Vec<String> {
+        let mut new_clients = Vec::new();
+        for client in &self.description.clients {
+            let name = client.name.to_string();
+            if cluster.principals.contains(&name) {
+                continue;
+            }
+            if self.facts.created_clients.contains(&name) {
+                self.plan.notes.push(format!(
+                    "the principal {name} was removed, and stays removed; delete it from the description"
+                ));
+            } else {
+                new_clients.push(name);
+            }
+        }
+        new_clients
+    }
+
+    /// Starts the stopped voters first, because a restart waits for all others.
+    fn plan_voters(&mut self, cluster: &ClusterFacts) {
+        let is_voter = |name: &str| cluster.members.get(name).is_some_and(|it| it.is_voter);
+        let mut voters: Vec<_> = self.nodes().filter(|(name, _)| is_voter(name)).collect();
+        voters.sort_by_key(|(_, node)| node.is_running);
+        let restarts_all = self.facts.is_initialized_now
+            && self.facts.is_first_setup
+            && cluster.members.values().all(|member| member.unseals_itself);
+        for (name, node) in voters {
+            if !node.changes.is_empty() {
+                self.add(Step::Reconfigure(name.clone(), node.changes.clone()));
+            }
+            if !node.has_domain_id {
+                self.add(Step::SetDomainId(name.clone()));
+            }
+            let is_stale = node.is_stale || !node.changes.is_empty() || !node.has_domain_id;
+            if !node.is_running {
+                self.add(Step::Start(name));
+            } else if is_stale && !cluster.members[&name].unseals_itself {
+                self.plan.notes.push(format!(
+                    "{name} needs people to unseal it, so it uses its new configuration only after you restart it (guides/unseal.md)"
+                ));
+            } else if is_stale && !restarts_all {
+                self.add(Step::Restart(name));
+            }
+        }
+        if restarts_all {
+            self.add(Step::RestartAll);
+        }
+    }
+
+    fn plan_first_setup(&mut self, cluster: &ClusterFacts) {
+        // A proof would vouch for a share that is lost together with the node.
+        if cluster.can_approve && !self.facts.is_safe_on_node {
+            self.add(Step::ProveShares);
+        }
+        if !cluster.has_journal && self.facts.backups.is_some_and(|location| location.is_shared) {
+            self.add(Step::StartJournal);
+        }
+        let (_, roles) = administrator(self.description);
+        if roles.contains(&BuiltInRole::KeyAdministrator) {
+            self.add(Step::CreateKey);
+        }
+    }
+
+    fn plan_agents(&mut self, cluster: &ClusterFacts, new_clients: &[String]) {
+        let will_vote = |name: &str| match cluster.members.get(name) {
+            Some(member) if member.is_voter => true,
+            _ => cluster.can_approve && !cluster.removed_nodes.contains(name),
+        };
+        let voters = self.description.nodes.iter().filter(|node| will_vote(node.name.as_ref()));
+        let wanted: Vec<_> = voters.map(crate::Node::endpoint).collect();
+        for (client, agent) in &self.facts.agents {
+            let is_new = new_clients.contains(client);
+            if wanted.is_empty() || !(is_new || cluster.principals.contains(client)) {
+                continue;
+            }
+            match agent {
+                AgentFacts::Absent { has_key: false } if !is_new => self.plan.notes.push(format!(
+                    "{client} exists already, and its key is not on the agent's machine. Enrol that machine with a token (guides/certificates.md), or list a client with a new name"
+                )),
+                AgentFacts::Present { endpoints } if *endpoints == wanted => {}
+                _ => self.add(Step::StartAgent(client.clone(), wanted.clone())),
+            }
+        }
+    }
+}
