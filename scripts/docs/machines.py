@@ -23,7 +23,7 @@ PACKAGES = {"/lib/systemd/systemd": "systemd", "/usr/sbin/sshd": "openssh-server
             "/bin/kill": "procps", "/bin/ip": "iproute2", "/usr/bin/make": "make", "/usr/bin/softhsm2-util": "softhsm2",
             "/usr/bin/pkcs11-tool": "opensc", "/usr/bin/prometheus": "prometheus", "/usr/bin/age": "age", "/usr/bin/curl": "curl", "/usr/bin/oathtool": "oathtool",
             "/usr/sbin/rsyslogd": "rsyslog", "/usr/share/doc/rsyslog-openssl": "rsyslog-openssl",
-            "/usr/bin/bindfs": "bindfs", "/usr/bin/swtpm": "swtpm", "/usr/bin/tpm2_getcap": "tpm2-tools", "/usr/share/doc/libtpm2-pkcs11-1": "libtpm2-pkcs11-1",
+            "/usr/bin/faketime": "faketime", "/usr/bin/bindfs": "bindfs", "/usr/bin/swtpm": "swtpm", "/usr/bin/tpm2_getcap": "tpm2-tools", "/usr/share/doc/libtpm2-pkcs11-1": "libtpm2-pkcs11-1",
             "/usr/bin/aws": "awscli", "/usr/lib/python3/dist-packages/boto3": "python3-boto3", "/usr/lib/python3/dist-packages/pytest": "python3-pytest"}
 # The machines share the kernel with the real machine, and must not change the kernel's clock, modules, log or devices.
 DROPPED_CAPABILITIES = "-sys_time,-sys_module,-sys_boot,-sys_rawio,-syslog,-audit_control,-audit_read,-mknod"
@@ -115,8 +115,24 @@ class Machines:
             # Stands in for a network file system.
             shell('mkdir -p "$shared" "$root/srv/shared"; mount --bind "$shared" "$root/srv/shared"', shared=self.layers / "shared", root=self.root(name))
             (self.cgroup / name).mkdir()
-            subprocess.Popen(self._enter(name, ["env", "-i", "container=newcomer", "/lib/systemd/systemd", "--unit=multi-user.target"], self.cgroup / name),
-                             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, start_new_session=True)
+            self._boot(name)
+
+    def cut_power(self, *names: str) -> None:
+        """Kills every process of these servers at once, and boots them again. Their disks lose no write."""
+        for name in names:
+            (self.cgroup / name / "cgroup.kill").write_text("1")
+        for name in names:
+            shell("""
+                until grep -q 'populated 0' "$cgroup/cgroup.events"; do sleep 0.05; done
+                find "$cgroup" -depth -type d -delete
+                mkdir "$cgroup"
+                find "$root/run" "$root/tmp" "$root/dev/shm" -mindepth 1 -delete
+            """, cgroup=self.cgroup / name, root=self.root(name))
+            self._boot(name)
+
+    def _boot(self, name: str) -> None:
+        subprocess.Popen(self._enter(name, ["env", "-i", "container=newcomer", "/lib/systemd/systemd", "--unit=multi-user.target"], self.cgroup / name),
+                         stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, start_new_session=True)
 
     def share(self, source, target):
         """Shows a file or folder of the real machine on the operator's machine, read-only."""
