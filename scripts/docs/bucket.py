@@ -12,7 +12,8 @@ VARIABLES = {
     "AWS_EC2_METADATA_DISABLED": "true",
 }
 SERVER = f"""
-import sys, urllib.request
+import os, sys, urllib.request
+os.environ["S3_IGNORE_SUBDOMAIN_BUCKETNAME"] = "true"
 from moto.server import ThreadedMotoServer
 ThreadedMotoServer("0.0.0.0", {PORT}, verbose=False).start()
 direct = urllib.request.build_opener(urllib.request.ProxyHandler({{}}))

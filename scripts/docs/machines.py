@@ -146,11 +146,11 @@ class Machines:
         """The file of the machine's network namespace."""
         return self.root("image") / "run/netns" / name
 
-    def login_command(self, environment):
-        """The command for an interactive shell of the unprivileged user on the operator's machine."""
+    def login_command(self, environment, *arguments: str):
+        """The command for a shell of the unprivileged user on the operator's machine. Without arguments, it is interactive."""
         variables = {"HOME": HOME, "USER": USER, "PATH": PATH, "TERM": "dumb", "LANG": "C.UTF-8", **environment}
         return self._enter(OPERATOR, ["setpriv", "--reuid", USER, "--regid", USER, "--init-groups", "env", "-i", "--chdir", HOME,
-                                      *(f"{name}={value}" for name, value in variables.items()), "bash"])
+                                      *(f"{name}={value}" for name, value in variables.items()), "bash", *arguments])
 
     def _enter(self, name, command, cgroup=None):
         inside = f"""
