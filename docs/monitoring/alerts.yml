@@ -405,7 +405,7 @@ groups:
         annotations:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenowaytoreopen"
           summary: "{{ $labels.job }} has no proved way to open again after a restart"
-          description: "Keep the nodes running. Have all holders run `conclave operator prove`, and repair the HSMs."
+          description: "Keep the nodes running. Have all holders run `conclave operator prove`, and repair the seals."
       - alert: ConclaveSingleLossFromLockout
         expr: max by (job, loss) (conclave_restart_single_loss_bool unless on (job, instance) conclave_quorum_bool == 0)
         for: 5m
@@ -413,7 +413,7 @@ groups:
         annotations:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesinglelossfromlockout"
           summary: "{{ $labels.job }} could not open again after the loss of {{ $labels.loss }}"
-          description: "Prove more operator shares, repair the HSMs, and make a backup."
+          description: "Prove more operator shares, repair the seals, and make a backup."
       - alert: ConclaveTooFewOperators
         expr: max by (job) (conclave_restart_way_bool{way="operators"} unless on (job, instance) conclave_quorum_bool == 0) == 0 and on (job) max by (job) (conclave_restart_way_bool{way="hsm"} unless on (job, instance) conclave_quorum_bool == 0) == 1
         for: 5m

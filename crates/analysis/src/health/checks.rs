@@ -317,7 +317,7 @@ fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &
         problems.push(Problem::failure(Code::NoWayToReopen, "", message, &next));
     } else if proved < needed as usize {
         let message =
-            format!("only the HSMs can open the domain, and no backup can be restored: {counts}");
+            format!("only the nodes' own seals can open the domain, and no backup can be restored: {counts}");
         problems.push(Problem::warning(Code::TooFewOperators, "", message, next));
     }
     // A single share is a choice, and a backup on the only disk has a problem of its own.
@@ -328,7 +328,7 @@ fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &
     if !losses.is_empty() {
         let losses = losses.join(" or ");
         let message = format!("the domain could not open again after the loss of {losses}");
-        let next = "add a margin: prove more operator shares, repair the HSMs, and make a backup";
+        let next = "add a margin: prove more operator shares, repair the seals, and make a backup";
         problems.push(Problem::warning(Code::SingleLoss, "", message, next));
     }
 }

@@ -376,6 +376,13 @@ impl App {
         }
     }
 
+    /// Like [`App::print_warning`], for good news that a step of a larger command leaves out.
+    pub(crate) fn print_progress(&self, text: &str) {
+        if !self.is_step {
+            self.print_warning(text);
+        }
+    }
+
     /// Reports a warning that scripts need too. JSON output has it in the object `warnings` on
     /// stderr, after the command has succeeded.
     pub(crate) fn report_warning(&self, warning: &str) {

@@ -83,11 +83,13 @@ pub(crate) async fn find_data_disk(
         return String::new();
     }
     let id = backup_id(backup.time_ms, backup.log_index);
-    let manifest = folder.join(format!("backups/{id}.manifest"));
+    let backups = folder.join("backups");
+    let manifest = backups.join(format!("{id}.manifest"));
     let data = hosted.dir.path.clone();
     let compare = move || {
         let device = |path: PathBuf| path.metadata().ok().map(|found| found.dev());
-        device(manifest).is_some_and(|it| Some(it) == device(data))
+        // On an overlay, only directories report the same device.
+        manifest.exists() && device(backups).is_some_and(|it| Some(it) == device(data))
     };
     match Neighbour::new("the directory of a new backup").call(compare).await {
         Ok(true) => hosted.name.clone(),

@@ -82,12 +82,12 @@ impl NewCluster<'_> {
             mode: JournalMode::Follow.name().to_owned(),
             adopt: false,
         };
-        self.tell(&match self.client.set_backup_journal(request).await {
-            Ok(_) => "The key journal copies each change into the bucket.".to_owned(),
-            Err(error) => format!(
+        match self.client.set_backup_journal(request).await {
+            Ok(_) => self.tell("The key journal copies each change into the bucket."),
+            Err(error) => self.app.print_warning(&format!(
                 "warning: the key journal may be off: {error}. Run `conclave backup journal set follow`"
-            ),
-        });
+            )),
+        }
     }
 
     async fn create_accounts(&self) -> Result<(), CliError> {
@@ -159,8 +159,7 @@ impl NewCluster<'_> {
         self.shares.iter().map(|share| sign(action, share, Hours::DEFAULT)).collect()
     }
 
-    /// A warning is a note that JSON output omits.
     fn tell(&self, text: &str) {
-        self.app.print_warning(text);
+        self.app.print_progress(text);
     }
 }

@@ -333,7 +333,7 @@ fn save_variables(app: &App, workspace: &Workspace, domain: &Initialized) -> Res
     let path = workspace.setup_dir().join(DOMAIN_ENV_FILE);
     workspace.save_initial_values(&initial_values(&workspace.description))?;
     files::write_output(Some(&path), env.as_bytes(), files::PUBLIC)?;
-    app.print_warning(&format!("\n{} has both variables.", path.display()));
+    app.print_progress(&format!("\n{} has both variables.", path.display()));
     Ok(())
 }
 
