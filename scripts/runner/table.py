@@ -154,8 +154,8 @@ STEPS = [
     Check("s3", "scripts/s3-backups", "backups in an S3 server"),
     Check(
         "systemd",
-        "scripts/packaging/tests/lifecycle",
-        "installation, upgrade and removal of the packages",
+        every("scripts/packaging/tests/lifecycle", "scripts/packaging/tests/cluster-up"),
+        "installation, upgrade and removal of the packages, and `cluster up`",
         needs_root=True,
     ),
     Check("pods", "scripts/packaging/helm/test", "the Kubernetes guide in real pods", needs_root=True),
@@ -411,7 +411,8 @@ RELEASE = [
             step("guides", "main"),
             Check("integrations", f"scripts/integrations/run --without {SLOW_LANES}", track="side"),
             Check("slow-lanes", f"scripts/integrations/run {SLOW_LANES}", track="fourth"),
-            *(step(name, "third") for name in ("pods", "systemd", "haproxy", "releases", "s3")),
+            *(step(name, "third") for name in ("pods", "systemd", "releases")),
+            Check("servers", every(step("haproxy").command, step("s3").command), track="third"),
             Check(
                 "packages",
                 every('scripts/packaging/tests/payloads "$CONCLAVE_PACKAGES"', "scripts/packaging/helm/test --short"),
