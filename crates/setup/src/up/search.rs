@@ -54,7 +54,6 @@ struct Site {
     init: InitProgress,
     is_first_setup: bool,
     is_safe_away: bool,
-    has_domain: bool,
     has_backups: bool,
     has_journal: bool,
     has_key: bool,
@@ -257,14 +256,13 @@ impl Site {
             for machine in &mut self.machines[..self.nodes_listed] {
                 (machine.membership, machine.has_data) = (Membership::Voter, true);
             }
-            self.has_domain = true;
-            seen.push(self.clone());
-            self.has_backups = true;
             seen.push(self.clone());
         }
         if !self.serves() {
             return false;
         }
+        self.has_backups = true;
+        seen.push(self.clone());
         self.init = InitProgress::Committed;
         self.applications[..self.clients_listed].iter_mut().for_each(|it| it.is_noted = true);
         seen.push(self.clone());

@@ -190,7 +190,7 @@ impl Cluster<'_> {
         };
         CliError::NotDone(format!(
             "the new nodes are running, but {} lacks the operator shares that must approve them. If the shares are in a safe, name it with --safe.\n\
-             Otherwise {threshold} share holders each read /run/conclave/start-code on the new machines themselves, and run:\n{}\
+             Otherwise the holders of {threshold} of them each read /run/conclave/start-code on the new machines themselves, and run:\n{}\
              With their files, run this, and then `conclave cluster up` again:\n  \
              conclave node add {} --approval FILE … --timeout 900",
             self.directory.safe.display(),

@@ -38,7 +38,8 @@ pub(super) async fn survey(
         nodes.push((node, machines.read_node(node).await?));
     }
     let running = nodes.iter().filter(|(_, state)| state.has_data && state.is_running).count();
-    if status.is_none() && 2 * running > nodes.iter().filter(|(_, state)| state.has_data).count() {
+    // An interrupted run may still be adding a node, which is a member before it has data.
+    if 2 * running > nodes.iter().filter(|(_, state)| state.has_data).count() || status.is_some() {
         status = cluster.find_status(true).await?;
     }
 
