@@ -14,15 +14,23 @@ image:
   pullSecrets: []
 
 # The domain id that `conclave operator init` prints. Set it right after `init`: without it, no restarted node opens.
+# Under seal.provider file, `conclave cluster up` sets this value and tls.ca, and `helm upgrade` keeps both.
 domainId: ""
 
+# Only `conclave cluster up --helm` reads these names. They cannot change later.
+up:
+  release: conclave
+  namespace: kms
+  # The service account `app` of this namespace may use the key alias/app.
+  appNamespace: default
+
 # At least three nodes, by name. The node NAME reads its certificate from the Secret RELEASE-NAME-tls, and its
-# credentials for the seal from the Secret RELEASE-NAME-seal.
+# key or credentials for the seal from the Secret RELEASE-NAME-seal. The chart never creates or deletes a Secret.
 nodes: {}
 #  n1:
 #    # The value of the label `zoneLabel` on the machines for this node.
 #    zone: eu-west-1a
-#    # The key that seals this node, and no other node.
+#    # Under another KMS: the key that seals this node, and no other node.
 #    keyArn: arn:aws:kms:eu-west-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab
 #    # With seal.provider aws: the IAM role of the service account RELEASE-n1. The node then needs no Secret for the seal.
 #    roleArn: arn:aws:iam::111122223333:role/conclave-n1
@@ -35,6 +43,7 @@ nodes: {}
 #    dataFolder: data
 
 seal:
+  # "file": each node's Secret has the entry seal.key, a line with 32 random bytes in base64.
   # "conclave": another Conclave domain. "aws": AWS KMS, or a service with its API.
   provider: conclave
   # The CA of the KMS, as PEM text. Required for "conclave". For "aws", the default is the CAs of the image.
@@ -92,10 +101,14 @@ storage:
   # The size to which you have grown all volumes. Only audit.localGib depends on it.
   grownTo: ""
 
+backup:
+  # "s3://BUCKET/PREFIX", or a directory on a ReadWriteMany volume in extraVolumeMounts. The pods get the AWS_*
+  # variables in the Secret RELEASE-s3, if it exists, and find its entries as files in /run/secrets/s3.
+  to: ""
+
 # Without an archive, the audit log grows until the volumes are full; see docs/guides/audit-archive.md.
 audit:
-  # "s3://BUCKET/PREFIX" with the AWS_* variables in extraEnv, or a directory on a ReadWriteMany volume in
-  # extraVolumeMounts. Needs [backup] in extraConfig, at another location.
+  # A location like backup.to. Needs scheduled backups at another location.
   archiveTo: ""
   # The window of recent entries on each node, at least 0.01. A volume must hold twice as much, plus 2 GiB.
   # Default: 40% of the volume if that fits, and at most 50. That is 8 for 20Gi.
@@ -114,7 +127,7 @@ service:
 # The addresses of balancers that send the PROXY protocol; see docs/guides/load-balancer.md. List no address of a pod.
 proxyProtocolFrom: []
 
-# The AWS API for clients with an access key, on port 7443.
+# The AWS API for pods with a token and clients with an access key, on port 7443.
 sigv4: false
 # GET /metrics on port 7402, without TLS or authentication.
 metrics: false
@@ -127,7 +140,7 @@ networkPolicy:
   # Who reaches port 7402, besides the kubelet. Empty: nobody.
   monitoring: []
 
-# Further sections of every node's conclave.toml, such as [backup], [limits] or [[audit.syslog]].
+# Further sections of every node's conclave.toml, such as [limits] or [[audit.syslog]].
 extraConfig: ""
 # Every pod gets these, so never use them for the credentials of the seal.
 extraEnv: []

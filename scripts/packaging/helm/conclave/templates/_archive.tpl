@@ -14,25 +14,38 @@
 {{- $window }}
 {{- end }}
 
-{{/* A node's extraConfig, with the settings of the archive. Takes `root` and `name`. */}}
+{{/* A node's extraConfig, with the settings of the backups and the archive. Takes `root` and `name`. */}}
 {{- define "conclave.furtherSections" -}}
 {{- $values := .root.Values }}
 {{- $text := "" }}
 {{- range compact (list $values.extraConfig (get $values.nodes .name).extraConfig) }}
   {{- $text = printf "%s\n\n%s" $text (trim .) }}
 {{- end }}
+{{- with ($values.backup | default dict).to }}
+  {{- range regexSplit `(?m)^\s*\[+\s*` $text -1 }}
+    {{- if and (regexMatch `^backup\s*\]` .) (regexMatch `(?m)^\s*to\s*=` .) }}
+      {{- fail "remove `to` from [backup] in extraConfig; it comes from backup.to" }}
+    {{- end }}
+  {{- end }}
+  {{- $text = include "conclave.withSettings" (dict "text" $text "section" "backup" "settings" (printf "to = %s" (quote .))) }}
+{{- end }}
 {{- with ($values.audit | default dict).archiveTo }}
   {{- include "conclave.checkArchive" (dict "archive" . "extraConfig" $text) }}
-  {{- $section := printf "[audit]\narchive_to = %s\nlocal_gib = %s" (quote .) (include "conclave.localGib" $.root) }}
-  {{- /* TOML allows each header only once. */}}
-  {{- $header := `(?m)^[ \t]*\[\s*audit\s*\]` }}
-  {{- if regexMatch $header $text }}
-    {{- $text = regexReplaceAllLiteral $header $text $section }}
-  {{- else }}
-    {{- $text = printf "\n\n%s%s" $section $text }}
-  {{- end }}
+  {{- $settings := printf "archive_to = %s\nlocal_gib = %s" (quote .) (include "conclave.localGib" $.root) }}
+  {{- $text = include "conclave.withSettings" (dict "text" $text "section" "audit" "settings" $settings) }}
 {{- end }}
 {{- $text }}
+{{- end }}
+
+{{/* The TOML `text` with further `settings` in its `section`, whose header may occur only once. */}}
+{{- define "conclave.withSettings" -}}
+{{- $header := printf `(?m)^[ \t]*\[\s*%s\s*\]` .section }}
+{{- $section := printf "[%s]\n%s" .section .settings }}
+{{- if regexMatch $header .text }}
+  {{- regexReplaceAllLiteral $header .text $section }}
+{{- else }}
+  {{- printf "\n\n%s%s" $section .text }}
+{{- end }}
 {{- end }}
 
 {{/* Refuses what would keep a restarted node from starting. Takes `archive` and `extraConfig`, and renders nothing. */}}
@@ -55,6 +68,6 @@
   {{- end }}
 {{- end }}
 {{- if not $hasBackup }}
-  {{- fail "audit.archiveTo needs scheduled backups; add [backup] to extraConfig" }}
+  {{- fail "audit.archiveTo needs scheduled backups; set backup.to" }}
 {{- end }}
 {{- end }}

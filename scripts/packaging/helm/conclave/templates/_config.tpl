@@ -3,7 +3,7 @@
 {{- $values := .root.Values }}
 {{- $node := get $values.nodes .name -}}
 data_dir = "/var/lib/conclave/{{ $node.dataFolder | default "data" }}"
-{{- with $values.domainId }}
+{{- with include "conclave.domainId" .root }}
 domain_id = {{ quote . }}
 {{- end }}
 {{- with $node.zone }}
@@ -21,6 +21,21 @@ listen = "{{ include "conclave.anyAddress" .root }}:7443"
 {{- end }}
 
 [seal]
+{{- if eq $values.seal.provider "file" }}
+type = "file"
+
+[seal.file]
+key_file = "/run/secrets/seal/seal.key"
+{{- else }}
+{{ include "conclave.kmsSeal" . }}
+{{- end }}
+{{- include "conclave.furtherSections" . }}
+{{- end }}
+
+{{/* The rest of [seal] under another KMS. Takes `root` and `name`. */}}
+{{- define "conclave.kmsSeal" -}}
+{{- $values := .root.Values }}
+{{- $node := get $values.nodes .name -}}
 type = "kms"
 
 [seal.kms]
@@ -45,7 +60,6 @@ credentials = { source = "web-identity", role_arn = {{ quote $node.roleArn }}, t
 credentials = { source = "file", path = "/run/secrets/seal/credentials" }
 {{- end }}
 {{- end }}
-{{- include "conclave.furtherSections" . }}
 {{- end }}
 
 {{/*

@@ -10,6 +10,24 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
+{{/*
+An entry of the ConfigMap in identity.yaml, as the installed release has it. Takes `root` and `key`.
+`helm template` asks no cluster, and so finds nothing.
+*/}}
+{{- define "conclave.installed" -}}
+{{- if eq .root.Values.seal.provider "file" }}
+{{- dig "data" .key "" (lookup "v1" "ConfigMap" .root.Release.Namespace .root.Release.Name) }}
+{{- end }}
+{{- end }}
+
+{{- define "conclave.domainId" -}}
+{{ .Values.domainId | default (include "conclave.installed" (dict "root" . "key" "domain-id")) }}
+{{- end }}
+
+{{- define "conclave.ca" -}}
+{{ .Values.tls.ca | default (include "conclave.installed" (dict "root" . "key" "ca.pem")) }}
+{{- end }}
+
 {{/* The next templates take a dictionary: the chart's context as `root`, and a node's name as `name`. */}}
 
 {{/* The name of a node's objects. */}}

@@ -1,7 +1,7 @@
 {{- /* The rules that values.schema.json cannot state, or cannot explain. Renders nothing. */}}
 {{- $seal := .Values.seal }}
-{{- if not (contains "-----BEGIN CERTIFICATE-----" .Values.tls.ca) }}
-  {{- fail "tls.ca has no PEM certificate; give --set-file tls.ca=FILE" }}
+{{- if not (contains "-----BEGIN CERTIFICATE-----" (include "conclave.ca" .)) }}
+  {{- fail "tls.ca has no PEM certificate; give --set-file tls.ca=FILE, or install with `conclave cluster up --helm`" }}
 {{- end }}
 {{- if and (or $seal.ca (eq $seal.provider "conclave")) (not (contains "-----BEGIN CERTIFICATE-----" $seal.ca)) }}
   {{- fail "seal.ca has no PEM certificate; give --set-file seal.ca=FILE" }}
@@ -30,15 +30,17 @@
 {{- if and $audit.localGib (not $audit.archiveTo) }}
   {{- fail "audit.localGib needs audit.archiveTo" }}
 {{- end }}
-{{- if hasPrefix "/" ($audit.archiveTo | default "") }}
-  {{- $isMounted := false }}
-  {{- range .Values.extraVolumeMounts }}
-    {{- if and (not .readOnly) (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $audit.archiveTo))) }}
-      {{- $isMounted = true }}
+{{- range $value, $location := dict "audit.archiveTo" $audit.archiveTo "backup.to" (.Values.backup | default dict).to }}
+  {{- if hasPrefix "/" ($location | default "") }}
+    {{- $isMounted := false }}
+    {{- range $.Values.extraVolumeMounts }}
+      {{- if and (not .readOnly) (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $location))) }}
+        {{- $isMounted = true }}
+      {{- end }}
     {{- end }}
-  {{- end }}
-  {{- if not $isMounted }}
-    {{- fail "audit.archiveTo is on no writable volume of extraVolumeMounts; mount one that all pods share, or give an s3:// location" }}
+    {{- if not $isMounted }}
+      {{- fail (printf "%s is on no writable volume of extraVolumeMounts; mount one that all pods share, or give an s3:// location" $value) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
@@ -48,6 +50,11 @@
   {{- /* Kubernetes appends 11 characters to the name of a StatefulSet, for a label of at most 63. */}}
   {{- if gt (len (include "conclave.nodeName" (dict "root" $ "name" $name))) 52 }}
     {{- fail (printf "%s-%s has more than 52 characters; shorten the name of the release or the node" $.Release.Name $name) }}
+  {{- end }}
+  {{- if and $node.keyArn (eq $seal.provider "file") }}
+    {{- fail (printf "nodes.%s.keyArn has no use under seal.provider file; remove it" $name) }}
+  {{- else if and (not $node.keyArn) (ne $seal.provider "file") }}
+    {{- fail (printf "nodes.%s has no keyArn; give one, or set seal.provider to file" $name) }}
   {{- end }}
   {{- if and $node.roleArn (ne $seal.provider "aws") }}
     {{- fail (printf "nodes.%s.roleArn needs seal.provider aws" $name) }}

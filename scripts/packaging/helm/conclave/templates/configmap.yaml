@@ -10,7 +10,7 @@ data:
     {{- include "conclave.config" $context | nindent 4 }}
   maintenance.toml: |
     {{- include "conclave.maintenanceConfig" $context | nindent 4 }}
-  ca.pem: {{ toJson $.Values.tls.ca }}
+  ca.pem: {{ include "conclave.ca" $ | toJson }}
   {{- with $.Values.seal.ca }}
   seal-ca.pem: {{ toJson . }}
   {{- end }}

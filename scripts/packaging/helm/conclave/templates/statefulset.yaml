@@ -3,6 +3,7 @@ Each node has its own StatefulSet. The pods of a single StatefulSet would share 
 Secrets, so every machine would get the credentials of all nodes.
 */}}
 {{- $values := .Values }}
+{{- $hasS3Secret := or (eq $values.seal.provider "file") ($values.backup | default dict).to }}
 {{- range $name, $node := .Values.nodes }}
 {{- $context := dict "root" $ "name" $name }}
 {{- $object := include "conclave.nodeName" $context }}
@@ -94,6 +95,10 @@ spec:
           imagePullPolicy: {{ .pullPolicy }}
           {{- end }}
           args: [server, --config, /etc/conclave/{{ if $node.maintenance }}maintenance{{ else }}conclave{{ end }}.toml]
+          {{- if $hasS3Secret }}
+          envFrom:
+            - secretRef: {name: {{ $.Release.Name }}-s3, optional: true}
+          {{- end }}
           {{- with $values.extraEnv }}
           env:
             {{- toYaml . | nindent 12 }}
@@ -144,6 +149,9 @@ spec:
             - {name: config, mountPath: /etc/conclave, readOnly: true}
             - {name: tls, mountPath: /run/secrets/tls, readOnly: true}
             - {name: seal, mountPath: /run/secrets/seal, readOnly: true}
+            {{- if $hasS3Secret }}
+            - {name: conclave-s3, mountPath: /run/secrets/s3, readOnly: true}
+            {{- end }}
             {{- with $values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -165,6 +173,10 @@ spec:
           {{- else }}
           secret: {secretName: {{ $object }}-seal, defaultMode: 288}
           {{- end }}
+        {{- if $hasS3Secret }}
+        - name: conclave-s3
+          secret: {secretName: {{ $.Release.Name }}-s3, optional: true, defaultMode: 288}
+        {{- end }}
         {{- with $values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
