@@ -136,12 +136,17 @@ make_book() {
   pack_reproducibly "$work" "$name" >"$finished/$name.tar.gz"
 }
 
-# The file has the name and the layout that `helm package` gives it. Its pods run only where the image beside it runs.
-make_chart() {
+# copy_chart PARENT: the pods of the copy run only where the image of the same build runs.
+copy_chart() {
   local names="${architectures[*]}"
+  cp --recursive --no-preserve=mode scripts/packaging/helm/conclave "$1/"
+  sed -i "s/^  architectures: .*/  architectures: [${names// /, }]/" "$1/conclave/values.yaml"
+}
+
+# The file has the name and the layout that `helm package` gives it.
+make_chart() {
   mkdir "$scratch/chart"
-  cp --recursive --no-preserve=mode scripts/packaging/helm/conclave "$scratch/chart/"
-  sed -i "s/^  architectures: .*/  architectures: [${names// /, }]/" "$scratch/chart/conclave/values.yaml"
+  copy_chart "$scratch/chart"
   pack_reproducibly "$scratch/chart" conclave >"$finished/conclave-$version.tgz"
 }
 
