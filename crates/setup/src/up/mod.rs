@@ -13,6 +13,7 @@
 
 mod facts;
 mod first_description;
+pub mod helm;
 mod refusal;
 mod rules;
 #[cfg(test)]
