@@ -12,6 +12,7 @@ from lib.harness import waiting
 REPOSITORY = pathlib.Path(__file__).resolve().parents[4]
 CHART = REPOSITORY / "scripts/packaging/helm/conclave"
 GUIDE = "docs/guides/kubernetes.md"
+KMS_HEADING = "Seal with another KMS"
 WORK = pathlib.Path.home()
 NODES = ("n1", "n2", "n3")
 NAMESPACE = "kms"
@@ -41,9 +42,15 @@ def fill(text, placeholders):
     return text
 
 
-def guide_values(file, placeholders):
+def split_guide() -> tuple[str, str]:
+    """The guide's part about `cluster up`, and its part about another KMS."""
+    first, second = (REPOSITORY / GUIDE).read_text().split(f"\n## {KMS_HEADING}\n")
+    return first, second
+
+
+def guide_values(file, placeholders, is_for_up=False):
     """The values that the guide saves as `file`."""
-    block = re.search(rf"save {file} -->\n```yaml\n(.*?)```", (REPOSITORY / GUIDE).read_text(), re.DOTALL)
+    block = re.search(rf"save {file} -->\n```yaml\n(.*?)```", split_guide()[0 if is_for_up else 1], re.DOTALL)
     return yaml.safe_load(fill(block[1], placeholders))
 
 

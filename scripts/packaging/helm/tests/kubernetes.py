@@ -8,11 +8,10 @@ from chart import NAMESPACE, WORK, run, wait_for
 from integrations.harness.kubernetes import ApiServer
 from integrations.harness.processes import Server
 from machines import DEBIAN, KUBECONFIG, OOM_SCORE
-from pods import BRIDGE, HOST_ADDRESS, SEALING_HOST
+from pods import BRIDGE, HOST_ADDRESS, SEALING_HOST, SERVICE_NETWORK
 
-SERVICE_NETWORK = "10.96.0.0/24"
-# The guide gives each of two nodes a new volume, and then one of them another.
-DISKS_PER_MACHINE = 3
+# A deleted claim never frees its volume. up.py has two nodes on a machine, and then empties a second cluster.
+DISKS_PER_MACHINE = 4
 CLIENT_FLAGS = f"--kubeconfig {KUBECONFIG} --leader-elect=false --secure-port 0"
 CONTROLLERS = [
     "statefulset",
@@ -25,8 +24,9 @@ CONTROLLERS = [
     "pvc-protection",
 ]
 # The zeros keep kube-proxy from changing the kernel's settings for connection tracking.
+# Without masquerading, the reply of a Service would cross the bridge directly, and so keep the pod's address.
 PROXY_FLAGS = f"""--kubeconfig {KUBECONFIG} --proxy-mode nftables --oom-score-adj {OOM_SCORE} --conntrack-max-per-core 0
-    --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0"""
+    --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0 --masquerade-all"""
 COREFILE = f""". {{
     bind {HOST_ADDRESS}
     hosts /dev/null {SEALING_HOST} {{
@@ -86,6 +86,8 @@ def complete_cluster(machines):
     wait_for("the machines", lambda: sum(map(is_ready, get("/api/v1/nodes")["items"])) == len(machines))
     # The machines share a network namespace, so one proxy serves all of them.
     run("ip", "route", "add", SERVICE_NETWORK, "dev", BRIDGE)
+    # This setting belongs to the test's own network namespace.
+    pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
     libraries = {"LD_LIBRARY_PATH": f"{DEBIAN}/lib/x86_64-linux-gnu"}
     Server("proxy", f"kube-proxy {PROXY_FLAGS} --hostname-override {next(iter(machines))}", libraries)
     create_volumes(machines)

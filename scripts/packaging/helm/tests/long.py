@@ -1,7 +1,11 @@
-"""Follows docs/guides/kubernetes.md in real pods. The hints `do …` of the guide name methods of Reader."""
+"""Follows docs/guides/kubernetes.md in real pods, from its part about another KMS on.
+
+The hints `do …` of the guide name methods of Reader.
+"""
 
 import base64
 import concurrent.futures
+import itertools
 import json
 import os
 import re
@@ -12,7 +16,20 @@ import time
 
 import provider
 import variants
-from chart import CHART, GUIDE, NAMESPACE, NODES, REPOSITORY, WORK, fill, guide_values, refusal, run, wait_for
+from chart import (
+    CHART,
+    GUIDE,
+    KMS_HEADING,
+    NAMESPACE,
+    NODES,
+    REPOSITORY,
+    WORK,
+    fill,
+    guide_values,
+    refusal,
+    run,
+    wait_for,
+)
 from domains import Application, SealingDomain
 from kubernetes import api_server, call, complete_cluster, get, is_ready
 from machines import shield_real_machine, start_machines
@@ -63,7 +80,7 @@ class Reader:
     def __init__(self, sealing, machines):
         self.sealing = sealing
         self.machines = machines
-        self.placeholders = dict(sealing.placeholders)
+        self.placeholders = dict(sealing.placeholders) if sealing else {}
         self.application = None
         self.watch = None
         (WORK / "helm").symlink_to(CHART.parent)
@@ -221,7 +238,7 @@ def main(machines):
     provider.start_encrypting_api_server(sealing, next(iter(machines.values())))
     complete_cluster(machines)
     reader = Reader(sealing, machines)
-    for step in read_steps(REPOSITORY, GUIDE):
+    for step in itertools.dropwhile(lambda step: step.heading != KMS_HEADING, read_steps(REPOSITORY, GUIDE)):
         reader.follow(step)
     secrets = {("Secret", item["metadata"]["name"]): item for item in get("secrets")["items"]}
     variants.check_configurations(sealing, secrets)

@@ -15,7 +15,7 @@ import tarfile
 import yaml
 from chart import CHART, WORK, run
 from integrations.harness.processes import Server, listens
-from pods import BRIDGE, HOST_ADDRESS, NETWORK, create_folder_in_memory, create_machine
+from pods import BRIDGE, HOST_ADDRESS, NETWORK, SERVICE_NETWORK, create_folder_in_memory, create_machine
 
 # The Debian packages that the script `test` has unpacked.
 DEBIAN = pathlib.Path(shutil.which("containerd")).parents[1]
@@ -156,6 +156,7 @@ class Machine:
         first = 110 + 40 * self.number
         addresses = {"rangeStart": f"{NETWORK}.{first}", "rangeEnd": f"{NETWORK}.{first + 39}"}
         ipam = {"type": "host-local", "ranges": [[{"subnet": f"{NETWORK}.0/24"} | addresses]]}
+        ipam["routes"] = [{"dst": SERVICE_NETWORK, "gw": HOST_ADDRESS}]
         network = {"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "bridge": BRIDGE, "ipam": ipam}
         (self.folder / "cni").mkdir()
         (self.folder / "cni/pods.conf").write_text(json.dumps(network))

@@ -34,17 +34,17 @@ def check_isolation(objects):
     keys = set()
     for name, pod in pods_of(objects).items():
         spec = pod["spec"]
-        seal = tomllib.loads(objects["ConfigMap", name]["data"]["conclave.toml"])["seal"]["kms"]
-        has_role = "role_arn" in seal.get("credentials", {})
+        seal = tomllib.loads(objects["ConfigMap", name]["data"]["conclave.toml"])["seal"]
+        has_role = "role_arn" in seal.get("kms", {}).get("credentials", {})
         own = {f"{name}-tls"} if has_role else {f"{name}-tls", f"{name}-seal"}
-        assert set(secret_names(spec)) - {"backups"} == own, name
+        assert set(secret_names(spec)) - {"backups", "conclave-s3"} == own, name
         assert objects["StatefulSet", name]["spec"]["replicas"] == 1
         assert spec["serviceAccountName"] == name and ("ServiceAccount", name) in objects
         assert spec["automountServiceAccountToken"] is False
         (container,) = spec["containers"]
         assert container["securityContext"]["readOnlyRootFilesystem"] and "command" not in container
         assert not any(key.startswith("subPath") for mount in container["volumeMounts"] for key in mount)
-        keys.add(seal["key_arn"])
+        keys.add(seal["kms"]["key_arn"] if "kms" in seal else f"{name}-seal")
     assert len(keys) == len(pods_of(objects))
 
 
@@ -132,6 +132,30 @@ def check_archive():
         assert message in error, f"{values}: {error}"
 
 
+def check_seal_file() -> None:
+    """Each node reads its key from its own Secret, and the release keeps what `cluster up` has added to the values."""
+    base = [guide_values("values.yaml", {}, is_for_up=True), {"tls": {"ca": PEM}, "domainId": "b" * 32}]
+    run("helm", "lint", "--strict", CHART, *value_flags(*base))
+    objects = render(*base, {"extraConfig": "[backup]\nkeep = 3"})
+    for check in (check_isolation, check_availability, check_placement_and_network):
+        check(objects)
+    config = tomllib.loads(objects["ConfigMap", "conclave-n1"]["data"]["conclave.toml"])
+    assert config["seal"] == {"type": "file", "file": {"key_file": "/run/secrets/seal/seal.key"}}
+    assert config["backup"] == base[0]["backup"] | {"keep": 3}
+    assert objects["ConfigMap", "conclave"]["data"] == {"domain-id": "b" * 32, "ca.pem": PEM}
+    for values, message in [
+        ({"nodes": {"n1": BASE[0]["nodes"]["n1"]}}, "n1.keyArn has no use"),
+        ({"seal": {"provider": "aws"}}, "n1 has no keyArn"),
+        ({"tls": {"ca": ""}}, "conclave cluster up --helm"),
+        ({"extraConfig": BACKUP}, "it comes from backup.to"),
+        ({"backup": {"to": "/backups"}}, "backup.to is on no writable volume"),
+        ({"backup": {"to": "s3://example/conclave"}}, "overlaps the backups"),
+        ({"up": {"namespace": "K M S"}}, "namespace"),
+    ]:
+        error = refusal(*template_command(*base, values))
+        assert message in error, f"{values}: {error}"
+
+
 def check_refusals():
     first_key = BASE[0]["nodes"]["n1"]["keyArn"]
     role = {"roleArn": "arn:aws:iam::111122223333:role/all"}
@@ -168,6 +192,8 @@ def main():
     print("ok  every listener follows the value ipv6")
     check_archive()
     print("ok  the audit archive fits the volume and the other sections")
+    check_seal_file()
+    print("ok  under the seal file, each node has its key in its own Secret")
     check_refusals()
     print("ok  dangerous values are refused")
 

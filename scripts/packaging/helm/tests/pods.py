@@ -18,6 +18,7 @@ from chart import NAMESPACE, WORK, run, selects
 BRIDGE = "pods"
 NETWORK = "10.77.0"
 HOST_ADDRESS = f"{NETWORK}.1"
+SERVICE_NETWORK = "10.96.0.0/24"
 SEALING_HOST = "n4.example.test"
 HOSTS = WORK / "hosts"
 BINARY = pathlib.Path(shutil.which("conclave")).resolve()
@@ -125,7 +126,7 @@ class Pod:
         if source := volume.get("configMap"):
             data = self.find("ConfigMap", source["name"])["data"]
             return {name: text.encode() for name, text in data.items()}, source.get("defaultMode", 0o644)
-        if source := volume.get("secret"):
+        if (source := volume.get("secret")) and not source.get("optional"):
             data = self.find("Secret", source["secretName"])["data"]
             return {name: base64.b64decode(text) for name, text in data.items()}, source.get("defaultMode", 0o644)
         if source := volume.get("projected"):
