@@ -126,6 +126,11 @@ impl App {
         }
     }
 
+    /// The endpoints that a larger command has given to its step, such as forwarded ports.
+    pub(crate) fn step_endpoints(&self) -> Result<Option<Vec<Endpoint>>, CliError> {
+        Ok(self.is_step.then(|| self.global.parse_endpoints()).transpose()?)
+    }
+
     /// The endpoints of `--endpoints`, but not those of the variable.
     pub(crate) fn typed_endpoints(&self) -> Result<Option<Vec<Endpoint>>, CliError> {
         Ok(self.global.typed.has("endpoints").then(|| self.global.parse_endpoints()).transpose()?)

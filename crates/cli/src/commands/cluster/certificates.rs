@@ -72,6 +72,8 @@ pub(super) struct CertificateFolder<'a> {
     now: SystemTime,
     /// Requests as PEM, by name. They take the place of the files `NAME.csr`.
     pub(super) requests: BTreeMap<String, String>,
+    /// The hosts that each node's certificate covers besides those of the description.
+    pub(super) more_hosts: Vec<String>,
     pub(super) ca_pem: String,
     /// Loaded for the first new certificate.
     ca: Option<CertificateAuthority>,
@@ -103,6 +105,7 @@ impl<'a> CertificateFolder<'a> {
             days,
             now,
             requests: BTreeMap::new(),
+            more_hosts: Vec::new(),
             ca_pem,
             ca: None,
             new_files: Vec::new(),
@@ -138,6 +141,7 @@ impl<'a> CertificateFolder<'a> {
             days,
             now,
             requests: BTreeMap::new(),
+            more_hosts: Vec::new(),
             ca_pem,
             ca,
             new_files,
@@ -152,7 +156,7 @@ impl<'a> CertificateFolder<'a> {
             kind: IdentityKind::Node,
             name,
             region: node.region.as_ref(),
-            hosts: self.workspace.description.hosts_of(node),
+            hosts: [self.workspace.description.hosts_of(node), self.more_hosts.clone()].concat(),
             request: self.read_request(name)?,
         };
         let mismatch = match self.find(&subject)? {

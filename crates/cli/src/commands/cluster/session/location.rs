@@ -107,8 +107,12 @@ fn probe_command(
 }
 
 /// The work of `cluster session --probe`.
-pub(super) async fn probe(location: &str, writes: bool) -> Result<bool, CliError> {
-    let repository = Repository::open(&location.parse()?)?;
+pub(crate) async fn probe(location: &str, writes: bool) -> Result<bool, CliError> {
+    let location: Location = location.parse()?;
+    let repository = match writes {
+        true => Repository::open_or_create(&location)?,
+        false => Repository::open(&location)?,
+    };
     let has_backups = !repository.ids().await?.is_empty();
     if writes {
         repository.test_write().await?;

@@ -15,15 +15,18 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use conclave_input::time::now_ms;
+use conclave_server::Config;
 use serde_json::{Value, json};
 
 use self::location::Marker;
+pub(super) use self::location::probe as probe_location;
 use self::messages::{GREETING, Request, VERSION};
+use super::install::has_domain;
 use super::machine::failed;
 use crate::error::CliError;
 
@@ -40,6 +43,9 @@ pub(crate) struct SessionArgs {
     /// Also write to the location.
     #[arg(long, requires = "probe")]
     write: bool,
+    /// Only print whether the node with this configuration has data. For a pod, which has no shell.
+    #[arg(long, value_name = "FILE", conflicts_with = "probe")]
+    has_data: Option<PathBuf>,
 }
 
 /// What the checks hold until they end.
@@ -52,6 +58,10 @@ struct Checks {
 pub(super) async fn run(args: &SessionArgs) -> Result<(), CliError> {
     if let Some(location) = &args.probe {
         return print_line(&location::probe(location, args.write).await?.to_string());
+    }
+    if let Some(path) = &args.has_data {
+        let config = Config::load(path).map_err(|error| CliError::Usage(error.to_string()))?;
+        return print_line(&has_domain(&config.data_dir)?.to_string());
     }
     let _lock = lock()?;
     programs::require_systemd()?;

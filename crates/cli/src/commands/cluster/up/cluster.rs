@@ -231,7 +231,7 @@ impl Cluster<'_> {
             .collect()
     }
 
-    fn share_options(&self, status: &StatusResponse) -> Result<Vec<OsString>, CliError> {
+    pub(super) fn share_options(&self, status: &StatusResponse) -> Result<Vec<OsString>, CliError> {
         let shares = self.directory.current_share_files(status.operator_generation)?;
         Ok(shares.iter().map(|path| option("--share-file", path)).collect())
     }
@@ -245,7 +245,7 @@ fn answering_node(status: &StatusResponse) -> Option<&NodeStatus> {
     status.nodes.iter().find(|node| node.id == status.answered_by)
 }
 
-fn words(texts: &[&str]) -> Vec<OsString> {
+pub(super) fn words(texts: &[&str]) -> Vec<OsString> {
     texts.iter().map(OsString::from).collect()
 }
 
@@ -256,7 +256,7 @@ fn option(flag: &str, path: &std::path::Path) -> OsString {
     word
 }
 
-fn parse<T: Subcommand>(words: Vec<OsString>) -> Result<T, CliError> {
+pub(super) fn parse<T: Subcommand>(words: Vec<OsString>) -> Result<T, CliError> {
     let command = T::augment_subcommands(clap::Command::new("conclave").no_binary_name(true));
     let parsed = command.try_get_matches_from(words).and_then(|it| T::from_arg_matches(&it));
     parsed.map_err(|error| CliError::Usage(printable(&error.to_string())))

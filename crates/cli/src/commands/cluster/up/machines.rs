@@ -107,7 +107,7 @@ impl<'a> Machines<'a> {
 }
 
 /// `None` without credentials.
-fn read_s3_access() -> Result<Option<S3Access>, CliError> {
+pub(super) fn read_s3_access() -> Result<Option<S3Access>, CliError> {
     let read = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     if read("AWS_ACCESS_KEY_ID").or_else(|| read("AWS_METADATA_ENDPOINT")).is_none() {
         return Ok(None);

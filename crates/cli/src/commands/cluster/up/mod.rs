@@ -3,11 +3,14 @@
 //!
 //! `conclave_setup::up` has the rules. Here, `survey` collects their facts, and `steps` carries out
 //! their plan, on the `machines` and in the `cluster`. `directory` has the files on this machine.
+//! `helm` puts pods in the place of the machines.
 
 mod cluster;
 mod connection;
 mod directory;
+mod helm;
 mod machines;
+mod site;
 mod steps;
 mod summary;
 mod survey;
@@ -25,6 +28,8 @@ use conclave_setup::{SshTarget, check_archive, review_edits};
 use self::cluster::Cluster;
 use self::directory::Directory;
 use self::machines::Machines;
+use self::site::Site;
+use self::summary::Advice;
 use super::configure::check_configs;
 use crate::commands::cluster_workspace::{DESCRIPTION_FILE, Workspace, refuse};
 use crate::{app::App, error::CliError, output::printable};
@@ -40,6 +45,13 @@ pub(crate) struct UpArgs {
     /// keeps backups on its own disk.
     #[arg(long, value_name = "LOCATION")]
     backup_to: Option<Location>,
+    /// Run the nodes in Kubernetes, with these values of the Helm chart. Uses helm, and the current
+    /// context of kubectl.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["hosts", "backup_to"])]
+    helm: Option<PathBuf>,
+    /// The chart for --helm, as a directory or a .tgz file. By default, the one in the package.
+    #[arg(long, value_name = "PATH", requires = "helm")]
+    chart: Option<PathBuf>,
     /// The directory with the CA's key and the operator shares. By default, `safe`.
     #[arg(long, value_name = "DIR")]
     safe: Option<PathBuf>,
@@ -48,12 +60,44 @@ pub(crate) struct UpArgs {
     yes: bool,
 }
 
+impl Site for Machines<'_> {
+    async fn survey(&mut self, cluster: &Cluster<'_>) -> Result<Facts, CliError> {
+        survey::survey(self, cluster).await
+    }
+
+    async fn carry_out(&mut self, step: &Step, cluster: &Cluster<'_>) -> Result<(), CliError> {
+        steps::carry_out(step, self, cluster).await
+    }
+
+    async fn finish(&mut self, cluster: &Cluster<'_>) -> Result<Advice, CliError> {
+        steps::save_start_codes(self, cluster).await.map(|()| Advice::default())
+    }
+}
+
 pub(super) async fn run(app: &App, args: &UpArgs) -> Result<(), CliError> {
     let safe = args.safe.clone().unwrap_or_else(|| SAFE.into());
+    if let Some(values) = &args.helm {
+        let opened = helm::open(app, values, args.chart.as_deref(), safe).await;
+        let (mut pods, directory) =
+            opened.map_err(|error| CliError::Hinted(Box::new(error), "Nothing was changed."))?;
+        let cluster = Cluster { app, directory: &directory, endpoints: pods.endpoints() };
+        let result = converge(&mut pods, &cluster, args.yes).await;
+        directory.hand_over();
+        return result;
+    }
+    if std::path::Path::new(helm::IDENTITY_FILE).exists() {
+        return Err(CliError::Usage(
+            "this directory's cluster runs in Kubernetes; name its values with --helm".to_owned(),
+        ));
+    }
     let workspace = load_or_describe(args, &safe)?;
     check_description(app, &workspace)?;
     let directory = Directory::open(workspace, safe)?;
-    let result = converge(app, &directory, args.yes).await;
+    let cluster =
+        Cluster { app, directory: &directory, endpoints: directory.workspace.endpoints() };
+    let mut machines = Machines::new(&directory.workspace.description);
+    app.print_warning("Checking the machines.");
+    let result = converge(&mut machines, &cluster, args.yes).await;
     directory.hand_over();
     result
 }
@@ -105,16 +149,18 @@ fn check_description(app: &App, workspace: &Workspace) -> Result<(), CliError> {
 }
 
 /// Plans and acts in rounds, until no step is left.
-async fn converge(app: &App, directory: &Directory, is_confirmed: bool) -> Result<(), CliError> {
+async fn converge(
+    site: &mut impl Site,
+    cluster: &Cluster<'_>,
+    is_confirmed: bool,
+) -> Result<(), CliError> {
+    let (app, directory) = (cluster.app, cluster.directory);
     let description = &directory.workspace.description;
-    let cluster = Cluster { app, directory, endpoints: directory.workspace.endpoints() };
-    let mut machines = Machines::new(description);
     let mut done = Vec::new();
     let mut began_empty = None;
-    app.print_warning("Checking the machines.");
     for _ in 0..ROUNDS_MAX {
         // ssh may prompt, so no spinner runs here.
-        let surveyed = survey::survey(&mut machines, &cluster).await;
+        let surveyed = site.survey(cluster).await;
         let planned = surveyed.and_then(|mut facts| {
             let is_empty = facts.nodes.values().all(|node| !node.has_data);
             facts.is_initialized_now = *began_empty.get_or_insert(is_empty);
@@ -128,16 +174,16 @@ async fn converge(app: &App, directory: &Directory, is_confirmed: bool) -> Resul
             })?;
         if steps.is_empty() {
             directory.save_settings()?;
-            steps::save_start_codes(&mut machines, &cluster).await?;
+            let advice = site.finish(cluster).await?;
             if let Some(initial) = directory.workspace.load_initial_values()? {
                 notes.extend(review_edits(&initial, description));
             }
-            return summary::show(&cluster, &facts, &done, &notes).await;
+            return summary::show(cluster, &facts, &done, &notes, &advice).await;
         }
         review_plan(app, &steps, &facts, is_confirmed)?;
         for step in &steps {
             app.print_warning(&printable(&format!("- {step}")));
-            steps::carry_out(step, &mut machines, &cluster).await.map_err(|error| match error {
+            site.carry_out(step, cluster).await.map_err(|error| match error {
                 CliError::Hinted(..) => error,
                 _ if matches!(step, Step::RequestApprovals(_)) => error,
                 _ => CliError::Hinted(Box::new(error), "Remove the cause, and repeat the command."),

@@ -7,6 +7,7 @@ use conclave_setup::up::{SAFE, Step};
 use conclave_setup::{MONITOR, SetupFile, node_config};
 
 use super::cluster::Cluster;
+use super::directory::Directory;
 use super::machines::Machines;
 use crate::commands::cluster::certificates::{CA_DAYS, CertificateFolder, NewFile};
 use crate::commands::cluster::configure::DAYS_DEFAULT;
@@ -16,7 +17,7 @@ use crate::commands::cluster::session::messages::{AgentIdentity, Request};
 use crate::{error::CliError, files, start_codes::NamedCode};
 
 /// The nodes make their first backup at once.
-const BACKUP_WAIT_MAX: Duration = Duration::from_secs(120);
+pub(super) const BACKUP_WAIT_MAX: Duration = Duration::from_secs(120);
 /// The key of `safe` lies beside the CA's, so a short life would protect nothing.
 const SAFE_DAYS: u32 = CA_DAYS - 30;
 
@@ -82,20 +83,42 @@ async fn certify(
     let directory = cluster.directory;
     directory.save_description()?;
     directory.provide_ca()?;
-    let mut folder = CertificateFolder::open(&directory.workspace, &directory.pki, DAYS_DEFAULT)?;
-    folder.key_dir = directory.ca_dir();
+    let mut requests = BTreeMap::new();
     for name in nodes {
         let node = machines.node(name);
         let request = machines.call(&node.ssh, &Request::ProvideNodeKey(name.clone())).await?;
-        folder.requests.insert(name.clone(), request);
+        requests.insert(name.clone(), request);
+    }
+    for name in clients {
+        if let Some(target) = machines.agent_target(name) {
+            requests.insert(name.clone(), machines.call(target, &Request::ProvideAgentKey).await?);
+        }
+    }
+    sign(directory, nodes, clients, requests, Vec::new())
+}
+
+/// Signs `requests`, which are PEM by name, and makes the keys of the other clients on this machine.
+/// The certificates of the nodes also cover `more_hosts`.
+pub(super) fn sign(
+    directory: &Directory,
+    nodes: &[String],
+    clients: &[String],
+    requests: BTreeMap<String, String>,
+    more_hosts: Vec<String>,
+) -> Result<(), CliError> {
+    let mut folder = CertificateFolder::open(&directory.workspace, &directory.pki, DAYS_DEFAULT)?;
+    folder.key_dir = directory.ca_dir();
+    folder.requests = requests;
+    folder.more_hosts = more_hosts;
+    let described = directory.workspace.description.nodes.iter();
+    for node in described.filter(|node| nodes.contains(&node.name.to_string())) {
         folder.provide_node(node).map_err(suggest_safe)?;
     }
     let monitor = folder.request_path(MONITOR).exists().then_some(MONITOR);
     for name in clients.iter().map(String::as_str).chain(monitor) {
-        if let Some(target) = machines.agent_target(name) {
-            let request = machines.call(target, &Request::ProvideAgentKey).await?;
-            folder.requests.insert(name.to_owned(), request);
-        } else if !folder.request_path(name).exists() && !directory.certificate_path(name).exists()
+        if !folder.requests.contains_key(name)
+            && !folder.request_path(name).exists()
+            && !directory.certificate_path(name).exists()
         {
             let key = directory.key_path(name);
             key.parent().map_or(Ok(()), files::create_private_dir)?;

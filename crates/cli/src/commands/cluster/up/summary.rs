@@ -19,12 +19,22 @@ use crate::{error::CliError, output::printable};
 /// Nodes that have just started need a moment for their checks, such as that of their shares.
 const SETTLING_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// What a site adds to the screen.
+#[derive(Default)]
+pub(super) struct Advice {
+    /// Lines about how people and applications reach the cluster.
+    pub(super) access: String,
+    /// The flags that a later run needs, each after a space.
+    pub(super) flags: String,
+}
+
 /// Runs `doctor`, and prints the result. Fails after that if `doctor` has found a failure.
 pub(super) async fn show(
     cluster: &Cluster<'_>,
     facts: &Facts,
     steps: &[String],
     notes: &[String],
+    advice: &Advice,
 ) -> Result<(), CliError> {
     let directory = cluster.directory;
     let description = &directory.workspace.description;
@@ -75,9 +85,10 @@ pub(super) async fn show(
             client_env.display()
         )?;
         write_agents(out, description, facts)?;
+        write!(out, "{}", advice.access)?;
         write_findings(out, &report, notes)?;
         if has_safe {
-            write_safe_advice(out, &directory.safe.display().to_string(), facts)?;
+            write_safe_advice(out, &directory.safe.display().to_string(), facts, &advice.flags)?;
         }
         Ok(())
     })?;
@@ -164,7 +175,12 @@ fn write_findings(out: &mut dyn Write, report: &Report, notes: &[String]) -> io:
     Ok(())
 }
 
-fn write_safe_advice(out: &mut dyn Write, safe: &str, facts: &Facts) -> io::Result<()> {
+fn write_safe_advice(
+    out: &mut dyn Write,
+    safe: &str,
+    facts: &Facts,
+    flags: &str,
+) -> io::Result<()> {
     writeln!(
         out,
         "\nNothing can be restored without the directory {safe}, and whoever has it can read everything."
@@ -176,5 +192,8 @@ fn write_safe_advice(out: &mut dyn Write, safe: &str, facts: &Facts) -> io::Resu
             "Then prove a copy: conclave operator prove --share-file COPY/operator-share-1"
         )?;
     }
-    writeln!(out, "You need it again to add a node or a client: conclave cluster up --safe COPY")
+    writeln!(
+        out,
+        "You need it again to add a node or a client: conclave cluster up{flags} --safe COPY"
+    )
 }

@@ -43,16 +43,7 @@ pub(super) async fn survey(
         status = cluster.find_status(true).await?;
     }
 
-    let created = directory.workspace.load_initial_values()?.unwrap_or_default().into_keys();
-    let mut facts = Facts {
-        init: directory.init_progress(),
-        is_first_setup: directory.is_first_setup(),
-        has_shares: !directory.share_files()?.is_empty(),
-        created_clients: created
-            .filter_map(|key| Some(key.strip_prefix("clients.")?.to_owned()))
-            .collect(),
-        ..Facts::default()
-    };
+    let mut facts = read_directory(directory)?;
     let domain_id = status.as_ref().map(domain_id_of).transpose()?;
     if let Some(status) = &status {
         facts.cluster = Some(cluster.read_facts(status).await?);
@@ -88,6 +79,20 @@ pub(super) async fn survey(
         }
     }
     Ok(facts)
+}
+
+/// The facts that the directory and the safe have.
+pub(super) fn read_directory(directory: &Directory) -> Result<Facts, CliError> {
+    let created = directory.workspace.load_initial_values()?.unwrap_or_default().into_keys();
+    Ok(Facts {
+        init: directory.init_progress(),
+        is_first_setup: directory.is_first_setup(),
+        has_shares: !directory.share_files()?.is_empty(),
+        created_clients: created
+            .filter_map(|key| Some(key.strip_prefix("clients.")?.to_owned()))
+            .collect(),
+        ..Facts::default()
+    })
 }
 
 async fn check_clock(machines: &mut Machines<'_>, target: &SshTarget) -> Result<(), CliError> {

@@ -341,7 +341,8 @@ fn save_variables(app: &App, workspace: &Workspace, domain: &Initialized) -> Res
 fn connect(app: &App, workspace: &Workspace, id: DomainId) -> Result<Client, CliError> {
     let endpoints: Result<Vec<Endpoint>, _> =
         workspace.endpoints().iter().map(|url| url.parse()).collect();
-    app.client_options().create(endpoints?, Some(id), app.tls()?)
+    let endpoints = app.step_endpoints()?.unwrap_or(endpoints?);
+    app.client_options().create(endpoints, Some(id), app.tls()?)
 }
 
 /// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a
