@@ -1,5 +1,6 @@
 //! The location of the audit archive. `conclave_archive` decides what to do with it.
 
+use std::sync::Arc;
 use std::fmt;
 use std::io::{self, Cursor};
 
@@ -8,6 +9,7 @@ use conclave_archive::{Absence, ArchiveFiles, Computation, Outage, Stored};
 use conclave_audit::archive::FILE_BYTES_MAX;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use tokio::io::AsyncReadExt;
+use tokio::sync::Mutex;
 
 use crate::error::BackupError;
 use crate::location::Location;
@@ -16,12 +18,15 @@ use crate::storage::{ObjectReader, Storage, blocking, find_absence};
 
 /// An oversized file is cut off here. Its start shows its format, and fails every verification.
 const OVERSIZED_START_BYTES: u64 = 8;
+/// Readers fetch 16 files at a time, and a file may have 320 MiB. So larger ones than this take turns.
+const PARALLEL_BYTES_MAX: u64 = 16 << 20;
 
 /// An open archive. It has no way to delete a file.
 #[derive(Clone, Debug)]
 pub struct ArchiveStore {
     location: Location,
     storage: Storage,
+    large_read: Arc<Mutex<()>>,
 }
 
 impl ArchiveStore {
@@ -33,13 +38,17 @@ impl ArchiveStore {
             }
             location.open_storage(archive_neighbour, NODE_WAIT_MAX)
         });
-        Ok(Self { location: location.clone(), storage: opened.await? })
+        Ok(Self { location: location.clone(), storage: opened.await?, large_read: Arc::default() })
     }
 
     async fn read_opened(&self, opened: io::Result<(ObjectReader, u64)>) -> Result<Stored, Outage> {
         let read = async {
             let (reader, bytes) = opened?;
             let bytes = if bytes > FILE_BYTES_MAX { OVERSIZED_START_BYTES } else { bytes };
+            let _turn = match bytes > PARALLEL_BYTES_MAX {
+                true => Some(self.large_read.lock().await),
+                false => None,
+            };
             let mut content = Vec::with_capacity(bytes as usize);
             reader.take(bytes).read_to_end(&mut content).await?;
             Ok(content)
