@@ -8,7 +8,7 @@ use conclave_inspect::calls::{
     ACCESS_DENIED, NOT_FOUND, except, find_listed_alias, retry_throttled,
 };
 use conclave_kms::identity::Jwk;
-use conclave_kms::{AwsEnum, KeyUsage};
+use conclave_kms::{AwsEnum, KeyUsage, VERSIONS_MAX};
 use conclave_proto::v1::{GetPublicKeyRequest, GetPublicKeyResponse, KeyMetadata};
 use serde_json::{Value, json};
 
@@ -40,7 +40,7 @@ pub(super) async fn run(app: &App, names: &[String], out: Option<&Path>) -> Resu
 async fn read_keys(app: &App, client: &Client, names: &[String]) -> Result<Vec<Value>, CliError> {
     let mut keys = Vec::new();
     for name in names {
-        for key_id in find_versions(app, client, name).await? {
+        for key_id in find_versions(app, client, name, names).await? {
             let request = GetPublicKeyRequest { key_id, ..Default::default() };
             let reply = retry_throttled(client, || client.get_public_key(request.clone())).await;
             let reply = reply.map_err(|error| with_name(name, error.into()))?;
@@ -54,7 +54,13 @@ async fn read_keys(app: &App, client: &Client, names: &[String]) -> Result<Vec<V
 }
 
 /// The keys that `name` stands for: the key itself, and the other enabled versions of a transit key.
-async fn find_versions(app: &App, client: &Client, name: &str) -> Result<Vec<String>, CliError> {
+/// Warns of a version beyond the latest, unless `all_names` has it.
+async fn find_versions(
+    app: &App,
+    client: &Client,
+    name: &str,
+    all_names: &[String],
+) -> Result<Vec<String>, CliError> {
     let (arn_prefix, alias) = name.split_at(name.find("alias/").unwrap_or(0));
     let Some(transit) = KeyName::from_alias(alias) else { return Ok(vec![name.to_owned()]) };
     let current = describe(client, name).await?;
@@ -63,9 +69,20 @@ async fn find_versions(app: &App, client: &Client, name: &str) -> Result<Vec<Str
             "the account of {name} does not show its aliases, so the set lacks any older version of a transit key; name each version"
         ));
     }
-    let Some(latest) = transit.find_version_among(&current.aliases) else {
-        return Ok(vec![name.to_owned()]);
-    };
+    let latest = transit.find_version_among(&current.aliases);
+    // A restore can leave such versions, and their tokens. But anybody who may create an alias can
+    // add one too, so the user decides whether to publish them.
+    for version in latest.unwrap_or(1) + 1..=VERSIONS_MAX {
+        let later_name = format!("{arn_prefix}{}", transit.version_alias(version));
+        let described = except(NOT_FOUND, describe(client, &later_name).await);
+        let Some(key) = except(ACCESS_DENIED, described)?.flatten() else { break };
+        if !RETIRED_STATES.contains(&key.key_state.as_str()) && !all_names.contains(&later_name) {
+            app.report_warning(&format!(
+                "the set lacks {later_name}, because {name} names an earlier version; if that key has signed tokens, name it too"
+            ));
+        }
+    }
+    let Some(latest) = latest else { return Ok(vec![name.to_owned()]) };
     let mut arns = Vec::new();
     for version in 1..latest {
         let version_name = format!("{arn_prefix}{}", transit.version_alias(version));

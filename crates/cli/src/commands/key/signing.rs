@@ -42,8 +42,8 @@ pub(crate) struct PublicKeyArgs {
     /// Write a JWK set of one or more keys, with which others verify JWTs.
     ///
     /// Each `kid` is the key's id. The alias of a transit key, such as transit/app, stands for all
-    /// its enabled versions, so an alias of this form also needs kms:DescribeKey. Every user may
-    /// read the file of --out.
+    /// its enabled versions up to the latest, so an alias of this form also needs kms:DescribeKey.
+    /// Every user may read the file of --out.
     #[arg(long, conflicts_with = "der")]
     jwks: bool,
 }

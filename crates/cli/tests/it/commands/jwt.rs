@@ -13,7 +13,7 @@ use tonic::Code;
 use crate::common::{CliFixture, ScriptedResponse, mode};
 
 /// The id, the state and the aliases of each key. Version 2 of `transit/app` is destroyed.
-const KEYS: [(&str, &str, &[&str]); 10] = [
+const KEYS: [(&str, &str, &[&str]); 12] = [
     ("a", "Enabled", &["alias/first", "alias/team/first"]),
     ("b", "Enabled", &["alias/second"]),
     ("stranger", "Enabled", &["alias/team/first/-v1"]),
@@ -24,6 +24,8 @@ const KEYS: [(&str, &str, &[&str]); 10] = [
     ("v4", "Enabled", &["alias/transit/app", "alias/transit/app/-v4"]),
     ("w2", "Enabled", &["alias/transit/gone", "alias/transit/gone/-v2"]),
     ("x2", "Enabled", &["alias/transit/hidden", "alias/transit/hidden/-v2"]),
+    ("y1", "Enabled", &["alias/transit/restored"]),
+    ("y2", "Enabled", &["alias/transit/restored/-v2"]),
 ];
 
 /// The caller may describe neither alias, and only the second exists.
@@ -98,6 +100,20 @@ fn a_key_set_has_each_key_once_and_the_enabled_versions_of_a_transit_key() {
     assert!(world.fails(2, &["key", "public-key", "first", "second"]).contains("--jwks"));
     world.fails(2, &["key", "public-key", "--jwks", "--der", "first"]);
     world.fails(2, &["key", "public-key", "--jwks"]);
+}
+
+#[test]
+fn a_version_beyond_the_latest_gets_a_warning_unless_it_is_named() {
+    let world = with_keys();
+    let args = ["key", "public-key", "--jwks", "transit/restored", "transit/restored/-v2"];
+    for (args, ids, is_warned) in
+        [(&args[..4], vec!["y1"], true), (&args[..], vec!["y1", "y2"], false)]
+    {
+        let done = world.run(args);
+        assert_eq!(key_ids(&serde_json::from_slice::<Value>(&done.stdout).unwrap()), ids);
+        let stderr = String::from_utf8(done.stderr).unwrap();
+        assert_eq!(stderr.contains("lacks alias/transit/restored/-v2"), is_warned, "{stderr}");
+    }
 }
 
 #[test]
