@@ -17,7 +17,7 @@ use crate::time::now_ms;
 /// Leaves a sixth of 1 GiB to the program and its allocator.
 const PLAN_MEMORY_BYTES_MAX: usize = 850 << 20;
 const MEMORY: Limit = Limit::new("the estimated memory of a plan", PLAN_MEMORY_BYTES_MAX)
-    .with_hint("split the directory into several, and apply each");
+    .with_hint("split the directory into several, and apply each without --prune, which would delete what the others declare");
 
 /// A token and its event in the TOML parser, in lists that grow by doubling.
 const TOKEN_BYTES: usize = 72;
@@ -203,5 +203,6 @@ mod tests {
         (0..100_000).try_for_each(|_| budget.add_key(&key)).unwrap();
         let error = (0..100_000).try_for_each(|_| budget.add_key(&key)).unwrap_err();
         assert!(error.to_string().contains("split the directory"), "{error}");
+        assert!(error.to_string().contains("without --prune"), "{error}");
     }
 }
