@@ -1,8 +1,8 @@
 //! The location of the audit archive. `conclave_archive` decides what to do with it.
 
-use std::sync::Arc;
 use std::fmt;
 use std::io::{self, Cursor};
+use std::sync::Arc;
 
 use conclave_archive::listing::Listing;
 use conclave_archive::{Absence, ArchiveFiles, Computation, Outage, Stored};

@@ -316,8 +316,9 @@ fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &
         let next = format!("keep the nodes running, and {next}");
         problems.push(Problem::failure(Code::NoWayToReopen, "", message, &next));
     } else if proved < needed as usize {
-        let message =
-            format!("only the nodes' own seals can open the domain, and no backup can be restored: {counts}");
+        let message = format!(
+            "only the nodes' own seals can open the domain, and no backup can be restored: {counts}"
+        );
         problems.push(Problem::warning(Code::TooFewOperators, "", message, next));
     }
     // A single share is a choice, and a backup on the only disk has a problem of its own.
