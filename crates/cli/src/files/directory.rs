@@ -14,7 +14,8 @@ use crate::error::CliError;
 const TOML_BYTES_MAX: usize = 16 << 20;
 /// A policy counts once for each key or role that names the policy, because each has a copy.
 const POLICIES_BYTES_MAX: usize = 128 << 20;
-const HINT: &str = "split the directory";
+/// The next step after a directory exceeds a limit.
+pub(crate) const SPLIT_HINT: &str = "split the directory into several, and apply each without --prune, which would delete what the others declare";
 
 /// The files with an extension in a directory and its subdirectories, sorted. Skips hidden names.
 pub(crate) fn find_files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, CliError> {
@@ -25,7 +26,7 @@ pub(crate) fn find_files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, Cl
 
 /// The path and the text of each TOML file of a directory.
 pub(crate) fn read_toml_files(dir: &Path) -> Result<Vec<(PathBuf, String)>, CliError> {
-    let limit = Limit::new("the TOML files of a directory", TOML_BYTES_MAX).with_hint(HINT);
+    let limit = Limit::new("the TOML files of a directory", TOML_BYTES_MAX).with_hint(SPLIT_HINT);
     let (mut files, mut bytes) = (Vec::new(), 0);
     for path in find_files(dir, "toml")? {
         let text = std::mem::take(&mut *read_text(&path, limit)?);
@@ -61,7 +62,7 @@ impl<'a> PolicyFiles<'a> {
         let text = &self.valid[&key];
         self.bytes += text.len();
         let limit = Limit::new("the policies of all keys and roles", POLICIES_BYTES_MAX);
-        limit.with_hint(HINT).check(self.dir, self.bytes)?;
+        limit.with_hint(SPLIT_HINT).check(self.dir, self.bytes)?;
         Ok(Arc::clone(text))
     }
 }

@@ -7,17 +7,14 @@ use std::{collections::HashMap, path::Path, sync::Arc};
 
 use conclave_analysis::access::{DeclaredRule, KeyTable, PrincipalTable, warnings_before_write};
 use conclave_analysis::text::canonical;
-use conclave_input::{InputError, Limit};
 use conclave_kms::any_environment;
 use conclave_policy::{Policy, PolicyKind};
 use toml_parser::{Source, lexer::TokenKind};
 
-use crate::time::now_ms;
+use crate::{error::CliError, files::directory::SPLIT_HINT, time::now_ms};
 
 /// Leaves a sixth of 1 GiB to the program and its allocator.
 const PLAN_MEMORY_BYTES_MAX: usize = 850 << 20;
-const MEMORY: Limit = Limit::new("the estimated memory of a plan", PLAN_MEMORY_BYTES_MAX)
-    .with_hint("split the directory into several, and apply each without --prune, which would delete what the others declare");
 
 /// A token and its event in the TOML parser, in lists that grow by doubling.
 const TOKEN_BYTES: usize = 72;
@@ -48,12 +45,12 @@ impl<'a> Budget<'a> {
     }
 
     /// Call this before parsing the file. The parser's memory is free again before the next file.
-    pub(super) fn add_file(&mut self, path: &Path, text: &str) -> Result<(), InputError> {
-        MEMORY.check(path, self.bytes.saturating_add(estimate_parser(text)))?;
+    pub(super) fn add_file(&mut self, path: &Path, text: &str) -> Result<(), CliError> {
+        check_memory(path, self.bytes.saturating_add(estimate_parser(text)))?;
         self.add(TEXT_COPIES * text.len())
     }
 
-    pub(super) fn add_key(&mut self, key: &KeyTable) -> Result<(), InputError> {
+    pub(super) fn add_key(&mut self, key: &KeyTable) -> Result<(), CliError> {
         let tags = key.tags.iter().map(|(name, value)| ITEM_BYTES + name.len() + value.len());
         let mut creation = STEP_BYTES + 2 * key.description.len() + tags.sum::<usize>();
         if let Some(text) = &key.policy_text {
@@ -73,28 +70,28 @@ impl<'a> Budget<'a> {
         &mut self,
         text: &Arc<str>,
         trusts: usize,
-    ) -> Result<(), InputError> {
+    ) -> Result<(), CliError> {
         let used = self.estimate_policy_use(text, PolicyKind::Identity);
         self.add(used + estimate_parsed_policy(text) + 2 * trusts * (TABLE_BYTES + text.len()))
     }
 
-    pub(super) fn add_role(&mut self, trusts: usize, claims: usize) -> Result<(), InputError> {
+    pub(super) fn add_role(&mut self, trusts: usize, claims: usize) -> Result<(), CliError> {
         self.add(STEP_BYTES * (1 + 3 * trusts) + ITEM_BYTES * claims)
     }
 
-    pub(super) fn add_principal(&mut self, principal: &PrincipalTable) -> Result<(), InputError> {
+    pub(super) fn add_principal(&mut self, principal: &PrincipalTable) -> Result<(), CliError> {
         let PrincipalTable { roles, tags } = principal;
         let maps = usize::from(!tags.is_empty());
         self.add(STEP_BYTES + TABLE_BYTES * maps + ITEM_BYTES * (roles.len() + tags.len()))
     }
 
-    pub(super) fn add_rule(&mut self, rule: &DeclaredRule) -> Result<(), InputError> {
+    pub(super) fn add_rule(&mut self, rule: &DeclaredRule) -> Result<(), CliError> {
         self.add(STEP_BYTES + ITEM_BYTES * (rule.keys.len() + rule.except.len()))
     }
 
-    fn add(&mut self, bytes: usize) -> Result<(), InputError> {
+    fn add(&mut self, bytes: usize) -> Result<(), CliError> {
         self.bytes = self.bytes.saturating_add(bytes);
-        MEMORY.check(self.dir, self.bytes)
+        check_memory(self.dir, self.bytes)
     }
 
     /// The text in the model and in a request, its diff, and its warnings.
@@ -164,6 +161,17 @@ fn estimate_parser(text: &str) -> usize {
     bytes
 }
 
+fn check_memory(path: &Path, bytes: usize) -> Result<(), CliError> {
+    if bytes <= PLAN_MEMORY_BYTES_MAX {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "{}: its plan would need more than {} MiB of memory; {SPLIT_HINT}",
+        path.display(),
+        PLAN_MEMORY_BYTES_MAX >> 20
+    )))
+}
+
 /// The length of the common start of two lines, before any value.
 fn common_path_len(first: &str, second: &str) -> usize {
     let pairs = first.bytes().zip(second.bytes());
@@ -202,6 +210,7 @@ mod tests {
         budget.add_file(Path::new("access/keys.toml"), &text).unwrap();
         (0..100_000).try_for_each(|_| budget.add_key(&key)).unwrap();
         let error = (0..100_000).try_for_each(|_| budget.add_key(&key)).unwrap_err();
+        assert!(error.to_string().contains("plan would need more than 850 MiB"), "{error}");
         assert!(error.to_string().contains("split the directory"), "{error}");
         assert!(error.to_string().contains("without --prune"), "{error}");
     }
