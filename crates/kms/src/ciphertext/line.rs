@@ -67,6 +67,8 @@ pub enum LineError {
     NotObject,
     #[error("the ciphertext is neither base64 nor hex")]
     NotEncoded,
+    #[error("the ciphertext is from the transit API; use `bao write transit/rewrap/NAME`")]
+    Transit,
     #[error("the ciphertext has more than {CIPHERTEXT_BYTES_MAX} bytes")]
     TooLarge,
 }
@@ -103,6 +105,9 @@ impl<'a> CiphertextLine<'a> {
         } else {
             (trimmed, trimmed.to_owned(), BTreeMap::new())
         };
+        if encoded.starts_with("vault:v") {
+            return Err(LineError::Transit);
+        }
         let (joined, wrapping) = Wrapping::remove(encoded);
         let (ciphertext, encoding) = Encoding::decode(&joined).ok_or(LineError::NotEncoded)?;
         if ciphertext.len() > CIPHERTEXT_BYTES_MAX {
@@ -237,7 +242,7 @@ mod tests {
     fn a_line_in_no_form_is_refused() {
         for (line, error) in [
             (&b"\xff"[..], LineError::NotText),
-            (b"vault:v1:AAAA", LineError::NotEncoded),
+            (b"vault:v1:AAAA", LineError::Transit),
             (br"\x//8=", LineError::NotEncoded),
             (br#"{"Ciphertext":"00"}"#, LineError::NotObject),
             (br#"{"ciphertext":0}"#, LineError::NotObject),

@@ -44,7 +44,7 @@ pub(crate) struct ReEncryptArgs {
     /// object's field `context` belong to both contexts. The output has the same lines with the new
     /// ciphertexts, each in its old form, so a column that a database has exported can be imported
     /// again. A null stays as it is. A line that fails is named and stays unchanged, and the exit
-    /// code is not 0.
+    /// code is not 0. The output is UTF-8 with LF line ends, and only you may read the file of --out.
     #[arg(long)]
     lines: bool,
 }
@@ -66,7 +66,7 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
     // plaintext data key in this process, and would repeat an AES-GCM nonce.
     if conclave_envelope::is_message(&ciphertext) {
         return Err(CliError::NotDone(
-            "the input is encrypted under a data key, in the format for large files, and the cluster cannot re-encrypt this format. Run `conclave decrypt`, and then `conclave encrypt` with the new key".to_owned(),
+            "the input is a message of the AWS Encryption SDK, encrypted under a data key, and the cluster cannot re-encrypt this format. Run `conclave decrypt`, and then `conclave encrypt` with the new key".to_owned(),
         ));
     }
     // No ciphertext is plain text.

@@ -200,7 +200,7 @@ impl Job<'_> {
     fn request_for(&self, line: &CiphertextLine<'_>) -> Result<ReEncryptRequest, LineFailure> {
         if conclave_envelope::is_message(&line.ciphertext) {
             return Err(LineFailure::of_input(
-                "the ciphertext has the format for large files; use `conclave decrypt` and `conclave encrypt`",
+                "the ciphertext is a message of the AWS Encryption SDK; decrypt it and encrypt it again, with that SDK or with `conclave decrypt` and `conclave encrypt`",
             ));
         }
         let mut request = self.template.clone();
