@@ -6,7 +6,50 @@ use conclave_crypto::ecdsa_signature::{der_to_raw, raw_to_der};
 use conclave_input::decode_text;
 use conclave_kms::{AwsEnum, SigningAlgorithm};
 
-use crate::{error::CliError, files::printed::json_field};
+use crate::{app::App, error::CliError, files::printed::json_field};
+
+/// Warns if `message` is not the first two parts of a JWT, and refuses a header whose `alg` is not
+/// `algorithm`, because no verifier would accept the token.
+pub(super) fn check_message(app: &App, message: &[u8], algorithm: &str) -> Result<(), CliError> {
+    // A final line break has its own warning.
+    let parts = message.strip_suffix(b"\n").unwrap_or(message).split(|byte| *byte == b'.');
+    let parts: Vec<_> = parts.map(|part| URL_SAFE_NO_PAD.decode(part)).collect();
+    if !matches!(parts.as_slice(), [Ok(_), Ok(_)]) {
+        app.report_warning(
+            "the message is not the HEADER.PAYLOAD of a JWT; encode both parts as base64url without padding",
+        );
+    }
+    let Some(Ok(header)) = parts.first() else { return Ok(()) };
+    let header: serde_json::Value = serde_json::from_slice(header).unwrap_or_default();
+    let names =
+        SigningAlgorithm::parse("--algorithm", algorithm).map(alg_names).unwrap_or_default();
+    match header["alg"].as_str() {
+        Some(alg) if !names.contains(&alg) => Err(CliError::Usage(format!(
+            "the header has the alg {alg:?}, but {algorithm} signs {}; change the header or --algorithm",
+            names.join(" or ")
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The values of `alg` that fit an algorithm.
+fn alg_names(algorithm: SigningAlgorithm) -> &'static [&'static str] {
+    match algorithm {
+        SigningAlgorithm::EcdsaSha256 => &["ES256", "ES256K"],
+        SigningAlgorithm::EcdsaSha384 => &["ES384"],
+        SigningAlgorithm::EcdsaSha512 => &["ES512"],
+        SigningAlgorithm::RsassaPssSha256 => &["PS256"],
+        SigningAlgorithm::RsassaPssSha384 => &["PS384"],
+        SigningAlgorithm::RsassaPssSha512 => &["PS512"],
+        SigningAlgorithm::RsassaPkcs1Sha256 => &["RS256"],
+        SigningAlgorithm::RsassaPkcs1Sha384 => &["RS384"],
+        SigningAlgorithm::RsassaPkcs1Sha512 => &["RS512"],
+        SigningAlgorithm::Ed25519Sha512 => &["EdDSA", "Ed25519"],
+        SigningAlgorithm::Sm2Dsa
+        | SigningAlgorithm::MlDsaShake256
+        | SigningAlgorithm::Ed25519PhSha512 => &[],
+    }
+}
 
 /// How a JWT holds the signatures of an algorithm.
 #[derive(Clone, Copy)]

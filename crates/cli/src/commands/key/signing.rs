@@ -12,7 +12,8 @@ use conclave_proto::v1::{
 };
 use serde_json::json;
 
-use super::{jwks, jwt::JwtForm};
+use super::jwks;
+use super::jwt::{JwtForm, check_message};
 use crate::{
     app::App,
     error::CliError,
@@ -143,6 +144,9 @@ pub(crate) async fn sign(
     let client = app.client()?;
     let jwt_form = args.jwt_form()?;
     let message = args.read_message(app)?;
+    if args.jwt && args.message_type == "RAW" {
+        check_message(app, &message, &args.algorithm)?;
+    }
     let request = SignRequest {
         key_id: args.key.name(),
         message,

@@ -13,7 +13,7 @@ use tonic::Code;
 use crate::common::{CliFixture, ScriptedResponse, mode};
 
 /// The id, the state and the aliases of each key. Version 2 of `transit/app` is destroyed.
-const KEYS: [(&str, &str, &[&str]); 12] = [
+const KEYS: [(&str, &str, &[&str]); 16] = [
     ("a", "Enabled", &["alias/first", "alias/team/first"]),
     ("b", "Enabled", &["alias/second"]),
     ("stranger", "Enabled", &["alias/team/first/-v1"]),
@@ -26,6 +26,10 @@ const KEYS: [(&str, &str, &[&str]); 12] = [
     ("x2", "Enabled", &["alias/transit/hidden", "alias/transit/hidden/-v2"]),
     ("y1", "Enabled", &["alias/transit/restored"]),
     ("y2", "Enabled", &["alias/transit/restored/-v2"]),
+    ("z1", "Enabled", &["alias/transit/misused/-v1"]),
+    ("z2", "Disabled", &["alias/transit/misused", "alias/transit/misused/-v2"]),
+    ("only", "Disabled", &["alias/transit/single"]),
+    ("aes", "Enabled", &["alias/symmetric"]),
 ];
 
 /// The caller may describe neither alias, and only the second exists.
@@ -70,6 +74,11 @@ fn with_keys() -> CliFixture {
             Some(key) if key.key_state == "Disabled" => {
                 ScriptedResponse::Error(Code::FailedPrecondition, "DisabledException", "eu:42:7")
             }
+            Some(key) if key.arn.ends_with("/aes") => ScriptedResponse::Error(
+                Code::FailedPrecondition,
+                "UnsupportedOperationException",
+                "eu:42:7",
+            ),
             Some(key) => ScriptedResponse::of(&v1::GetPublicKeyResponse {
                 key_id: key.arn,
                 key_usage: key.key_usage,
@@ -128,8 +137,56 @@ fn an_unusable_key_is_named_and_the_published_set_stays() {
         let args = ["key", "public-key", "--jwks", "second", name, "--out", "jwks.json"];
         let error = world.fails(1, &args);
         assert!(error.contains(&format!("alias/{name}")), "{error}");
+        assert!(!error.contains("key enable"), "{error}");
         assert_eq!(fs::read(&path).unwrap(), published);
     }
+    let error = world.fails(1, &["key", "public-key", "--jwks", "symmetric"]);
+    assert!(error.contains("alias/symmetric cannot sign JWTs"), "{error}");
+}
+
+#[test]
+fn a_disabled_latest_version_leaves_the_set_with_a_warning() {
+    let world = with_keys();
+    for (name, ids) in [("transit/misused", vec!["z1"]), ("transit/single", vec![])] {
+        let done = world.run(&["key", "public-key", "--jwks", name]);
+        let stderr = String::from_utf8(done.stderr).unwrap();
+        assert!(done.status.success() && stderr.contains("lacks the latest version"), "{stderr}");
+        assert_eq!(key_ids(&serde_json::from_slice::<Value>(&done.stdout).unwrap()), ids);
+    }
+}
+
+#[test]
+fn a_key_set_is_written_through_a_link() {
+    let world = with_keys();
+    std::os::unix::fs::symlink("target.json", world.path("link.json")).unwrap();
+    // The target exists only in the second round.
+    for (name, id) in [("first", "a"), ("second", "b")] {
+        world.ok(&["key", "public-key", "--jwks", name, "--out", "link.json"]);
+        let published = fs::read(world.path("target.json")).unwrap();
+        assert_eq!(key_ids(&serde_json::from_slice::<Value>(&published).unwrap()), [id]);
+        assert!(world.path("link.json").is_symlink());
+    }
+}
+
+#[test]
+fn a_message_must_fit_a_jwt_and_the_algorithm() {
+    let world = CliFixture::with_node(|_| {
+        let signature = SHORT_SIGNATURE.to_vec();
+        ScriptedResponse::of(&v1::SignResponse { signature, ..Default::default() })
+    });
+    let sign = ["key", "sign", "k", "--jwt", "--in", "message", "--algorithm", "ECDSA_SHA_256"];
+    let with_alg = |alg: &str| URL_SAFE_NO_PAD.encode(json!({ "alg": alg }).to_string()) + ".e30";
+    for (message, is_warned) in
+        [(with_alg("ES256"), false), ("{}.{}".to_owned(), true), ("e30".to_owned(), true)]
+    {
+        fs::write(world.path("message"), message).unwrap();
+        let done = world.run(&sign);
+        let stderr = String::from_utf8(done.stderr).unwrap();
+        assert!(done.status.success(), "{stderr}");
+        assert_eq!(stderr.contains("base64url"), is_warned, "{stderr}");
+    }
+    fs::write(world.path("message"), with_alg("RS256")).unwrap();
+    assert!(world.fails(2, &sign).contains("ECDSA_SHA_256 signs ES256"));
 }
 
 #[test]
@@ -142,7 +199,7 @@ fn a_signature_has_the_form_of_a_jwt_in_both_directions() {
         let signature_valid = call.decode::<v1::VerifyRequest>().signature == SHORT_SIGNATURE;
         ScriptedResponse::of(&v1::VerifyResponse { signature_valid, ..Default::default() })
     });
-    fs::write(world.path("message"), "header.payload").unwrap();
+    fs::write(world.path("message"), "e30.e30").unwrap();
     let widen = |width: usize| {
         let mut raw = vec![0_u8; 2 * width];
         raw[width - 1] = 5;
@@ -174,7 +231,7 @@ fn a_signature_has_the_form_of_a_jwt_in_both_directions() {
         let error = world.fails(2, &[&sign[..], &[algorithm]].concat());
         assert!(error.contains(algorithm) && error.contains("ECDSA_SHA_256"), "{error}");
     }
-    fs::write(world.path("message"), "header.payload\n").unwrap();
+    fs::write(world.path("message"), "e30.e30\n").unwrap();
     let warning = world.run(&[&sign[..], &["ECDSA_SHA_256"]].concat()).stderr;
     assert!(String::from_utf8(warning).unwrap().contains("ends with a line break"));
 }
