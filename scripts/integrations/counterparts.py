@@ -45,7 +45,7 @@ LIBRARIES = {
 BOTOCORE = {"1.26.27": "botocore==1.29.27", "1.28.0": "botocore==1.31.0"}
 # The dependencies of a library whose versions scripts/aws-clients pins. The lanes have the other dependencies.
 SHARED_PINS = {
-    "aws-encryption-sdk": ("aws-cryptograph", "attrs=", "DafnyRuntimePython=", "pytz=", "wrapt="),
+    "aws-encryption-sdk": ("aws-cryptograph", "attrs=", "DafnyRuntimePython=", "pytz=", "six=", "wrapt="),
     "pymongo": ("anyio=", "dnspython=", "h11=", "httpcore=", "httpx=", "packaging=", "pymongocrypt="),
 }
 # The only dependency of PyKMIP that the lanes lack.

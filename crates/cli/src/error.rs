@@ -332,7 +332,8 @@ fn hint_for(
         // As in AWS KMS, these two refusals have no message.
         (_, Some(Exception::UnsupportedOperation)) if message.is_empty() => {
             "Only symmetric encryption keys can be rotated. For a key pair or an HMAC key, create a \
-             new key and move the alias to it."
+             new key and move the alias to it. But a transit key would lose its old versions that \
+             way, so rotate it with `bao write -f transit/keys/NAME/rotate`."
         }
         (_, Some(Exception::Validation)) if message.is_empty() => {
             "The peer's public key is malformed, or is not on the key's curve."
@@ -358,6 +359,12 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn a_refused_rotation_names_the_call_for_a_transit_key() {
+        let hint = hint_for(None, Some(Exception::UnsupportedOperation), "").unwrap();
+        assert!(hint.contains("transit/keys/NAME/rotate"), "{hint}");
+    }
 
     /// AWS KMS gives some refusals no message, and so neither do the nodes.
     #[test]
