@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_seal::SealKind;
+
 /// The state of the directory, the machines and the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
@@ -56,6 +58,8 @@ pub struct NodeFacts {
     pub has_certificate: bool,
     /// The settings in which the configuration differs from the description.
     pub changes: Vec<String>,
+    /// Whether somebody has seen to it that a reboot does not start the service.
+    pub is_disabled: bool,
     /// Whether the service has started.
     pub is_running: bool,
     /// Whether the configuration is newer than the process.
@@ -108,6 +112,12 @@ pub struct ClusterFacts {
 pub struct MemberFacts {
     /// False while its addition is unfinished.
     pub is_voter: bool,
-    /// Whether it opens after a restart without people.
-    pub unseals_itself: bool,
+    /// The seal of its stored share. `None` if the member is not reachable.
+    pub seal: Option<SealKind>,
+}
+
+impl MemberFacts {
+    pub(super) fn unseals_itself(self) -> bool {
+        self.seal.is_some_and(SealKind::is_automatic)
+    }
 }

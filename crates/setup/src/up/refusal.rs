@@ -29,7 +29,15 @@ pub enum Refusal {
     )]
     FixedSetting { node: String, setting: String },
     #[error(
-        "all nodes with data are running, but none serves with your certificate; run `source setup/client.env` and `conclave doctor`"
+        "{node} has its share under the seal {seal}, and could not open with this description; keep the section `seal.{seal}` until `conclave operator change-seal` is done (guides/auto-unseal.md)"
+    )]
+    SealMissing { node: String, seal: &'static str },
+    #[error(
+        "no node serves, and somebody has disabled the service of {0}. If the cluster was restored elsewhere, this node must never run again. Otherwise run `systemctl enable conclave` there"
+    )]
+    Disabled(String),
+    #[error(
+        "all nodes with data are running, but none serves with your certificate; run `source setup/client.env` and `conclave doctor`. To change the settings of a sealed node, stop it first"
     )]
     NotServing,
     #[error(

@@ -1,10 +1,12 @@
 //! Decides which steps are missing.
 
 use conclave_kms::access::BuiltInRole;
+use conclave_seal::SealKind;
 
 use super::facts::{AgentFacts, ClusterFacts, Facts, InitProgress, NodeFacts};
 use super::{Refusal, Step, administrator};
 use crate::description::Description;
+use crate::node_config::settings_of;
 
 /// With another value, a member would lose its data, its identity or its peers.
 const FIXED_SETTINGS: [&str; 5] = ["data_dir", "tls", "peer.advertise", "api.advertise", "zone"];
@@ -100,9 +102,18 @@ impl<'a> Planner<'a> {
     }
 
     /// Machines have data, but nothing is known about their cluster. It may serve others, so no
-    /// running node is touched.
+    /// running node is touched. It may also have been restored elsewhere, so no step does more than a
+    /// reboot would.
     fn plan_start(&mut self) -> Result<(), Refusal> {
         for (name, node) in self.nodes().filter(|(_, node)| node.has_data && !node.is_running) {
+            if node.is_disabled {
+                return Err(Refusal::Disabled(name));
+            }
+            if self.facts.init == InitProgress::Finished {
+                self.plan.notes.push(format!(
+                    "never start {name} if the cluster was restored elsewhere: two clusters would serve the same keys"
+                ));
+            }
             if !node.changes.is_empty() {
                 self.add(Step::Reconfigure(name.clone(), node.changes.clone()));
             }
@@ -118,6 +129,7 @@ impl<'a> Planner<'a> {
         if cluster.has_journal && self.facts.backups.is_some_and(|location| !location.is_shared) {
             return Err(Refusal::NotShared("backup.to"));
         }
+        self.check_seals(cluster)?;
         let new_nodes = self.find_new_nodes(cluster)?;
         let new_clients = self.find_new_clients(cluster);
         let needs_files = |node: &NodeFacts| {
@@ -154,12 +166,29 @@ impl<'a> Planner<'a> {
         }
         self.plan.steps.extend(new_clients.iter().cloned().map(Step::CreatePrincipal));
         self.plan_agents(cluster, &new_clients);
-        if self.facts.is_first_setup {
-            self.plan.steps.extend(self.facts.backups.map(|_| Step::VerifyBackup));
-            self.add(Step::EndFirstSetup);
-        }
         if !cluster.can_approve && !new_nodes.is_empty() {
             self.add(Step::RequestApprovals(new_nodes));
+        }
+        Ok(())
+    }
+
+    /// A node needs the settings of its present seal until `operator change-seal` is done.
+    fn check_seals(&self, cluster: &ClusterFacts) -> Result<(), Refusal> {
+        for node in &self.description.nodes {
+            let seal = cluster.members.get(node.name.as_ref()).and_then(|member| member.seal);
+            let Some(seal) = seal.filter(|it| it.is_automatic()).map(SealKind::as_str) else {
+                continue;
+            };
+            let settings = settings_of(self.description, node);
+            let is_configured = settings.get("seal").is_some_and(|section| {
+                section.get("type").and_then(toml::Value::as_str) == Some(seal)
+                    || [seal, &format!("previous_{seal}")]
+                        .iter()
+                        .any(|it| section.get(it).is_some())
+            });
+            if !is_configured {
+                return Err(Refusal::SealMissing { node: node.name.to_string(), seal });
+            }
         }
         Ok(())
     }
@@ -178,7 +207,7 @@ impl<'a> Planner<'a> {
         }
         for name in cluster.removed_nodes.iter().filter(|name| is_listed(name)) {
             self.plan.notes.push(format!(
-                "{name} was removed from the cluster, and stays removed; delete it from the description, or give a new node a new name"
+                "{name} was removed from the cluster, and stays removed; delete it from the description, or bring it back with `conclave node add` (guides/nodes.md)"
             ));
         }
         let mut new_nodes = Vec::new();
@@ -186,7 +215,9 @@ impl<'a> Planner<'a> {
             match cluster.members.get(&name) {
                 Some(member) if member.is_voter && node.has_data => {}
                 Some(member) if member.is_voter => return Err(Refusal::DataLost(name)),
-                None if node.has_data => return Err(Refusal::ForeignNode(name)),
+                None if node.has_data || awaits_other_cluster(node) => {
+                    return Err(Refusal::ForeignNode(name));
+                }
                 _ => new_nodes.push((name, node)),
             }
         }
@@ -219,7 +250,7 @@ impl<'a> Planner<'a> {
         voters.sort_by_key(|(_, node)| node.is_running);
         let restarts_all = self.facts.is_initialized_now
             && self.facts.is_first_setup
-            && cluster.members.values().all(|member| member.unseals_itself);
+            && cluster.members.values().all(|member| member.unseals_itself());
         for (name, node) in voters {
             if !node.changes.is_empty() {
                 self.add(Step::Reconfigure(name.clone(), node.changes.clone()));
@@ -230,7 +261,7 @@ impl<'a> Planner<'a> {
             let is_stale = node.is_stale || !node.changes.is_empty() || !node.has_domain_id;
             if !node.is_running {
                 self.add(Step::Start(name));
-            } else if is_stale && !cluster.members[&name].unseals_itself {
+            } else if is_stale && !cluster.members[&name].unseals_itself() {
                 self.plan.notes.push(format!(
                     "{name} needs people to unseal it, so it uses its new configuration only after you restart it (guides/unseal.md)"
                 ));
@@ -243,7 +274,10 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// A repetition would undo what people have changed since. So these steps end before any agent
+    /// serves, and the one that may take long comes first.
     fn plan_first_setup(&mut self, cluster: &ClusterFacts) {
+        self.plan.steps.extend(self.facts.backups.map(|_| Step::VerifyBackup));
         // A proof would vouch for a share that is lost together with the node.
         if cluster.can_approve && !self.facts.is_safe_on_node {
             self.add(Step::ProveShares);
@@ -255,6 +289,7 @@ impl<'a> Planner<'a> {
         if roles.contains(&BuiltInRole::KeyAdministrator) {
             self.add(Step::CreateKey);
         }
+        self.add(Step::EndFirstSetup);
     }
 
     fn plan_agents(&mut self, cluster: &ClusterFacts, new_clients: &[String]) {
@@ -278,4 +313,9 @@ impl<'a> Planner<'a> {
             }
         }
     }
+}
+
+/// An empty node with the id of another cluster may be waiting for that cluster's restore.
+fn awaits_other_cluster(node: &NodeFacts) -> bool {
+    node.has_domain_id && !node.has_current_domain_id && !node.has_certificate
 }

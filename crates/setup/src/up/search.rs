@@ -5,7 +5,8 @@
 //! - nothing changes between the facts and the steps of one round, apart from the steps themselves;
 //! - only `Initialize`, `AddNodes`, `CreatePrincipal` and `RestartAll` can end half done;
 //! - every node unseals itself, and all reach the same backup location;
-//! - the cluster remembers removed nodes and principals, and is not restored.
+//! - the cluster remembers removed nodes and principals;
+//! - whoever restores the cluster elsewhere disables the old nodes.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -33,6 +34,7 @@ struct Machine {
     is_installed: bool,
     /// Counts the edits of the description that the configuration has.
     edits: u8,
+    is_disabled: bool,
     is_running: bool,
     is_stale: bool,
 }
@@ -102,7 +104,10 @@ impl Site {
         let members = members.map(|(name, it)| {
             (
                 name,
-                MemberFacts { is_voter: it.membership == Membership::Voter, unseals_itself: true },
+                MemberFacts {
+                    is_voter: it.membership == Membership::Voter,
+                    seal: Some(conclave_seal::SealKind::File),
+                },
             )
         });
         let principals = clients().filter(|(_, it)| it.has_principal == Some(true));
@@ -125,6 +130,7 @@ impl Site {
                 has_current_domain_id: it.has_domain_id,
                 has_certificate: it.is_installed,
                 changes: if is_same { vec![] } else { vec!["backup.keep".to_owned()] },
+                is_disabled: it.is_disabled,
                 is_running: it.is_running,
                 is_stale: it.is_running && it.is_stale,
             };
@@ -185,8 +191,9 @@ impl Site {
             }
             Step::Start(name) => {
                 let machine = &mut self.machines[node_index(name)];
+                assert!(!(machine.has_data && machine.is_disabled), "revives a superseded node");
                 assert!(machine.is_installed && !(machine.has_data && machine.is_running));
-                (machine.is_running, machine.is_stale) = (true, false);
+                (machine.is_running, machine.is_stale, machine.is_disabled) = (true, false, false);
             }
             Step::Restart(name) => {
                 assert!(self.voters().all(|it| it.is_running), "another voter is down");
@@ -230,6 +237,7 @@ impl Site {
             }
             Step::StartAgent(name, endpoints) => {
                 let application = &mut self.applications[client_index(name).unwrap()];
+                assert!(self.was_finished, "serves before the steps that run only once have ended");
                 assert!(application.has_key && application.has_principal == Some(true));
                 application.endpoints = Some(endpoints.clone());
             }
@@ -307,6 +315,10 @@ impl Site {
         add(&|site| empty(&mut site.machines[0]));
         add(&|site| site.machines[1].is_running = false);
         add(&|site| site.edits += 1);
+        // The cluster is restored elsewhere.
+        add(&|site| {
+            site.machines.iter_mut().for_each(|it| (it.is_disabled, it.is_running) = (true, false));
+        });
         add(&|site| site.is_safe_away = true);
         add(&|site| (site.nodes_listed, site.clients_listed) = (3, 2));
         add(&|site| {
@@ -370,7 +382,27 @@ fn no_interruption_and_no_description_makes_a_run_harm_a_cluster() {
         }
         refusals.extend(outcome.err().map(|it| format!("{it:?}")));
     }
-    for expected in ["AllDataLost", "HasBackups", "ForeignNode", "DataLost", "NotServing"] {
+    for expected in
+        ["AllDataLost", "HasBackups", "ForeignNode", "DataLost", "NotServing", "Disabled"]
+    {
         assert!(refusals.iter().any(|it| it.starts_with(expected)), "{expected}: {refusals:?}");
     }
+}
+
+#[test]
+fn a_member_keeps_its_address_and_the_settings_of_its_seal() {
+    let mut site = Site { nodes_listed: 1, clients_listed: 1, ..Site::default() };
+    assert_eq!(site.run(&site.description(), &mut Vec::new()), Ok(true));
+    let plan_with = |from: &str, to: &str, change: &str| {
+        let text = first_description(&["n1".parse().unwrap()], Some("/shared")).replace(from, to);
+        let mut facts = site.facts(false);
+        facts.nodes.get_mut("n1").unwrap().changes = vec![change.to_owned()];
+        plan(&Description::parse(text.as_bytes()).unwrap(), &facts).map(|plan| plan.steps)
+    };
+    let steps = plan_with("type = \"file\"", "type = \"operator\"", "seal.type").unwrap();
+    assert_eq!(steps.last(), Some(&Step::Restart("n1".to_owned())));
+    let without_key = plan_with("type = \"file\"\nfile =", "type = \"operator\"\n#", "seal.type");
+    assert_eq!(without_key, Err(Refusal::SealMissing { node: "n1".to_owned(), seal: "file" }));
+    let moved = plan_with("address = \"n1\"", "address = \"n7\"", "peer.advertise");
+    assert!(matches!(moved, Err(Refusal::FixedSetting { .. })));
 }

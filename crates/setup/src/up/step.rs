@@ -75,7 +75,7 @@ impl fmt::Display for Step {
             Self::CreatePrincipal(client) => write!(f, "create the principal {client}"),
             Self::StartAgent(client, _) => write!(f, "configure and start the agent of {client}"),
             Self::VerifyBackup => f.write_str("verify a backup"),
-            Self::EndFirstSetup => f.write_str("finish the setup"),
+            Self::EndFirstSetup => f.write_str("note that the cluster is ready for use"),
         }
     }
 }

@@ -76,12 +76,16 @@ pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
     let text = Input::open_or_stdin(args.file.as_deref())?.text(limit)?;
     let setup = SetupFile::parse(text.as_bytes()).map_err(|error| refuse(source, error))?;
     let machine = Machine::open(&args.machine)?;
-    check_key(&machine, &setup)?;
+    let key_check = check_key(&machine, &setup);
 
     let SetupFile { node, config, certificate, ca } = setup;
     let ca = FileUpdate::new(machine.path("ca.pem"), ca)?;
     let certificate = FileUpdate::new(machine.path(&format!("{node}.pem")), certificate)?;
     let mut config = FileUpdate::new(machine.path(CONFIG_FILE), config)?;
+    // A node that renews its certificate outlives the installed one, which the last check allows for.
+    if ca.differs() || certificate.differs() {
+        key_check?;
+    }
     keep_domain_id(&mut config)?;
 
     let staged = [machine.stage(&ca.new)?, machine.stage(&certificate.new)?];

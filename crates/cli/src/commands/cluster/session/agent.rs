@@ -30,7 +30,7 @@ pub(super) fn read() -> Result<AgentState, CliError> {
         ca: read(CA_FILE)?,
         request: key.map(|key| create_request_for(&key)).transpose()?,
         endpoints: env_file::parse(&env).remove(variables::ENDPOINTS),
-        is_enabled: programs::read_property(UNIT, "UnitFileState")? == "enabled",
+        is_enabled: programs::is_enabled(UNIT)?,
         is_running: programs::is_running(UNIT)?,
     })
 }

@@ -45,6 +45,8 @@ pub(crate) enum Request {
     Install { setup: String, replace: bool, s3: Option<S3Access> },
     /// As `cluster set-domain-id`.
     SetDomainId(String),
+    /// As `server --check`.
+    CheckNode,
     /// Enables the node's service, and starts or restarts it.
     RestartNode,
     /// Stops the node's service.
@@ -82,6 +84,7 @@ pub(crate) struct NodeState {
     pub(crate) start_code: Option<String>,
     pub(crate) has_data: bool,
     pub(crate) has_s3_access: bool,
+    pub(crate) is_enabled: bool,
     pub(crate) is_running: bool,
     /// Whether the configuration is newer than the process.
     pub(crate) is_stale: bool,

@@ -101,6 +101,7 @@ fn answer(request: Request, checks: &mut Checks) -> Result<Value, CliError> {
             json!(node::install(&setup, replace, s3.as_ref())?)
         }
         Request::SetDomainId(id) => json!(node::set_domain_id(&id)?),
+        Request::CheckNode => json!(node::check()?),
         Request::RestartNode => json!(programs::enable_and_restart(node::UNIT)?),
         Request::StopNode => json!(programs::systemctl(&["stop", node::UNIT])?),
         Request::VerifyBackups { location, domain_id } => {

@@ -38,6 +38,7 @@ pub(super) fn read(name: &NodeName, data_dir: &Path) -> Result<NodeState, CliErr
         start_code: read_if_present(&code_path)?.filter(|_| is_running),
         has_data,
         has_s3_access: has_s3_access(&machine),
+        is_enabled: programs::is_enabled(UNIT)?,
         is_running,
         is_stale: is_running && times.is_some_and(|(config, start)| config > start),
         config,
@@ -69,4 +70,14 @@ pub(super) fn set_domain_id(id: &str) -> Result<(), CliError> {
     let variables = read_s3_variables(&open_node_machine()?)?;
     let mut command = conclave(Command::new(THIS_PROGRAM), &["cluster", "set-domain-id", id]);
     programs::run(command.envs(variables), "").map(drop)
+}
+
+pub(super) fn check() -> Result<(), CliError> {
+    let machine = open_node_machine()?;
+    let mut command =
+        conclave(machine.command_as_user(THIS_PROGRAM), &["server", "--check", "--config"]);
+    command.arg(machine.path(CONFIG_FILE)).envs(read_s3_variables(&machine)?);
+    programs::run(&mut command, "").map(drop).map_err(|error| {
+        CliError::NotDone(format!("the node would not open again, so keep it running: {error}"))
+    })
 }

@@ -56,9 +56,13 @@ pub(super) fn systemctl(words: &[&str]) -> Result<(), CliError> {
 }
 
 /// A property such as `ActiveState`.
-pub(super) fn read_property(unit: &str, name: &str) -> Result<String, CliError> {
+fn read_property(unit: &str, name: &str) -> Result<String, CliError> {
     let words = ["show", "--value", "--property", name, unit];
     Ok(run(Command::new("systemctl").args(words), "")?.trim().to_owned())
+}
+
+pub(super) fn is_enabled(unit: &str) -> Result<bool, CliError> {
+    Ok(read_property(unit, "UnitFileState")? == "enabled")
 }
 
 /// Whether the service is past its start.

@@ -60,6 +60,37 @@ impl Cluster<'_> {
         }
     }
 
+    /// Checks the administrator's certificate, and follows a replacement of the operator shares if the
+    /// safe has the new domain id.
+    pub(super) async fn prepare(&self) -> Result<(), CliError> {
+        let directory = self.directory;
+        if directory.init_progress() != InitProgress::Finished {
+            return Ok(());
+        }
+        let app = self.administrator()?;
+        let tls = app.tls().map_err(|error| {
+            let (name, _) = administrator(&directory.workspace.description);
+            let safe = directory.safe.display();
+            CliError::Usage(format!(
+                "{error}\nTo get a new certificate, move any pki/{name}.* away, and run:\n  conclave pki issue client {name} --dir {safe} --out pki && cp {safe}/ca.pem pki/"
+            ))
+        })?;
+        let Some(id) = directory
+            .id_in_safe()?
+            .filter(|id| directory.domain_id().is_ok_and(|saved| saved != Some(*id)))
+        else {
+            return Ok(());
+        };
+        let endpoints = app.step_endpoints()?.unwrap_or_default();
+        let client = app.client_options().create(endpoints, Some(id), tls)?;
+        match query_open_nodes(&client, StatusRequest { local_only: true }).await {
+            Some(status) if domain_id_of(&status)? == id => {
+                directory.save_domain(id, &status.audit_verifier_key)
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(super) async fn require_status(&self) -> Result<StatusResponse, CliError> {
         let lost =
             || CliError::NoQuorum("run `source setup/client.env` and `conclave doctor`".to_owned());
@@ -76,10 +107,15 @@ impl Cluster<'_> {
                 "the nodes run an older version than this command; upgrade them first (guides/upgrade.md)".to_owned(),
             ));
         }
+        if Some(domain_id_of(status)?) != self.directory.domain_id()? {
+            return Err(CliError::NotDone(format!(
+                "the operator shares were replaced, and the domain id with them. Put the new file domain-id into {}, with the new shares if you keep them there. Do not take the id from the nodes: a thief of the old shares could pose as them",
+                self.directory.safe.display()
+            )));
+        }
         let member = |node: &NodeStatus| {
-            let unseals_itself =
-                SealKind::parse(&node.seal).is_some_and(|it| it != SealKind::Operator);
-            (node.id.clone(), MemberFacts { is_voter: node.is_voter(), unseals_itself })
+            let seal = SealKind::parse(&node.seal);
+            (node.id.clone(), MemberFacts { is_voter: node.is_voter(), seal })
         };
         let principals = fetch_principals(&self.administrator()?.client()?).await?;
         let journal = status.restart_readiness.as_ref().and_then(|it| it.journal.as_ref());
@@ -93,8 +129,25 @@ impl Cluster<'_> {
         })
     }
 
+    /// Waits until the node can be restarted: all others serve, and its own seal works.
+    pub(super) async fn wait_until_spare(&self, name: &str) -> Result<(), CliError> {
+        self.wait_for_voters(Some(name)).await?;
+        let readiness = self.require_status().await?.restart_readiness.unwrap_or_default();
+        let mut shares = readiness.node_shares.iter();
+        match shares.any(|it| it.node == name && it.state() == v1::NodeShareState::HsmFailed) {
+            true => Err(CliError::NotDone(format!(
+                "the seal of {name} fails, so keep the node running, and see `conclave doctor`"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) async fn wait_until_open(&self) -> Result<(), CliError> {
+        self.wait_for_voters(None).await
+    }
+
     /// Waits until every voter but `except` is open and has a quorum.
-    pub(super) async fn wait_until_open(&self, except: Option<&str>) -> Result<(), CliError> {
+    async fn wait_for_voters(&self, except: Option<&str>) -> Result<(), CliError> {
         let deadline = Instant::now() + OPENING_WAIT_MAX;
         loop {
             let status = self.find_status(false).await?;
@@ -210,7 +263,7 @@ impl Cluster<'_> {
             ..Default::default()
         };
         self.administrator()?.client()?.create_principal(request).await?;
-        let mut values = workspace.load_initial_values()?.unwrap_or_default();
+        let Some(mut values) = workspace.load_initial_values()? else { return Ok(()) };
         values.extend(
             initial_values(&workspace.description).remove_entry(&format!("clients.{name}")),
         );

@@ -24,7 +24,7 @@ use crate::commands::cluster::machine::failed;
 use crate::commands::cluster_workspace::{
     DESCRIPTION_FILE, DOMAIN_ENV_FILE, UNFINISHED_INIT_FILE, Workspace, refuse,
 };
-use crate::commands::operator::shares::parse_share;
+use crate::commands::operator::shares::{DOMAIN_ID_FILE, parse_share};
 use crate::{app::App, error::CliError, files};
 
 /// The file in `setup` that exists from before `operator init` until the first setup has ended.
@@ -95,7 +95,25 @@ impl Directory {
         Ok(text.map(|text| text.to_string()).unwrap_or_default())
     }
 
-    /// The id from `operator init`. The nodes prove it also after the shares were replaced.
+    /// The id that belongs to the operator shares in the safe, even if they were handed out.
+    pub(super) fn id_in_safe(&self) -> Result<Option<DomainId>, CliError> {
+        let path = self.safe.join(DOMAIN_ID_FILE);
+        let text = read_if_present(&path)?;
+        text.map(|text| text.trim().parse().map_err(|error| refuse(&path, error))).transpose()
+    }
+
+    /// Whether the safe belongs to another cluster, or to shares that were replaced.
+    pub(super) fn is_safe_outdated(&self) -> Result<bool, CliError> {
+        Ok(self.id_in_safe()?.is_some() && self.id_in_safe()? != self.domain_id()?)
+    }
+
+    pub(super) fn save_domain(&self, id: DomainId, audit_key: &str) -> Result<(), CliError> {
+        let text = files::export_line(variables::DOMAIN_ID, &id.to_string())
+            + &files::export_line("CONCLAVE_AUDIT_KEY", audit_key);
+        NewFile::public(self.workspace.setup_dir().join(DOMAIN_ENV_FILE), "", text).write()
+    }
+
+    /// The id that the nodes must prove.
     pub(super) fn domain_id(&self) -> Result<Option<DomainId>, CliError> {
         let Some(path) = self.domain_env_path() else { return Ok(None) };
         let text = self.read_domain_env()?;
@@ -124,6 +142,9 @@ impl Directory {
     /// Those of [`Self::share_files`] that belong to this generation of shares.
     pub(super) fn current_share_files(&self, generation: u64) -> Result<Vec<PathBuf>, CliError> {
         let mut current = Vec::new();
+        if self.is_safe_outdated()? {
+            return Ok(current);
+        }
         for path in self.share_files()? {
             if parse_share(&path)?.generation.0 == generation {
                 current.push(path);
@@ -201,7 +222,10 @@ impl Directory {
         let domain_env = self.read_domain_env()?;
         let (operator, _) = administrator(&self.workspace.description);
         let mut written = tool_files(&self.workspace, &self.pki, operator, &domain_env)?;
-        if self.safe.exists() {
+        let saved = self.workspace.setup_dir().join(DOMAIN_ENV_FILE);
+        written.push(NewFile::public(saved, "", domain_env.clone()));
+        self.save_description()?;
+        if self.id_in_safe()?.is_some() && !self.is_safe_outdated()? {
             let mut copies = vec![
                 (DESCRIPTION_FILE, Some(self.workspace.text.clone())),
                 (DOMAIN_ENV_FILE, Some(domain_env)),

@@ -108,6 +108,9 @@ fn load_or_describe(args: &UpArgs, safe: &std::path::Path) -> Result<Workspace, 
     let location = args.backup_to.as_ref().map(ToString::to_string);
     let hosts = match &args.hosts[..] {
         [] if path.exists() && location.is_none() => return Workspace::load(&path),
+        [] if location.is_none() && safe.join(DESCRIPTION_FILE).exists() => {
+            return Workspace::parse(path, &Workspace::load(safe)?.text);
+        }
         [] => vec![connection::own_name().parse().map_err(|error| {
             CliError::Usage(format!("this machine's name is unusable ({error}); give its address"))
         })?],
@@ -126,7 +129,7 @@ fn load_or_describe(args: &UpArgs, safe: &std::path::Path) -> Result<Workspace, 
     if safe.join(DESCRIPTION_FILE).exists() {
         return Err(refuse(
             safe,
-            "belongs to an existing cluster; run the command in that cluster's directory, or restore it (guides/restore.md)",
+            "belongs to an existing cluster; leave out the hosts and --backup-to, or name another safe for a new cluster",
         ));
     }
     Workspace::parse(path, &text)
@@ -158,6 +161,9 @@ async fn converge(
     let description = &directory.workspace.description;
     let mut done = Vec::new();
     let mut began_empty = None;
+    cluster.prepare().await?;
+    // A run that initializes the cluster goes on without a question.
+    let is_in_use = directory.init_progress() == InitProgress::Finished;
     for _ in 0..ROUNDS_MAX {
         // ssh may prompt, so no spinner runs here.
         let surveyed = site.survey(cluster).await;
@@ -180,7 +186,9 @@ async fn converge(
             }
             return summary::show(cluster, &facts, &done, &notes, &advice).await;
         }
-        review_plan(app, &steps, &facts, is_confirmed)?;
+        if is_in_use {
+            review_plan(cluster, &steps, &notes, is_confirmed)?;
+        }
         for step in &steps {
             app.print_warning(&printable(&format!("- {step}")));
             site.carry_out(step, cluster).await.map_err(|error| match error {
@@ -196,20 +204,44 @@ async fn converge(
     ))
 }
 
-/// Shows the plan for a cluster that may be in use, and asks.
+/// Shows the plan for a cluster that may be in use, and asks. The holder of the safe is the second
+/// person for whoever has edited the description, and so must see who gets in.
 fn review_plan(
-    app: &App,
+    cluster: &Cluster<'_>,
     steps: &[Step],
-    facts: &Facts,
+    notes: &[String],
     is_confirmed: bool,
 ) -> Result<(), CliError> {
-    if facts.init != InitProgress::Finished || facts.is_first_setup {
-        return Ok(());
+    let mut lines = vec!["The cluster exists. The plan:".to_owned()];
+    for step in steps {
+        lines.push(format!("  {step}"));
+        if let Step::Certify { nodes, clients } = step {
+            lines.extend(describe_newcomers(&cluster.directory.workspace, nodes, clients));
+        }
     }
-    let lines: Vec<_> = steps.iter().map(|step| printable(&format!("  {step}")) + "\n").collect();
-    app.show_for_review(
-        &format!("The cluster exists. The plan:\n{}", lines.concat()),
-        !is_confirmed,
-    )?;
-    if is_confirmed { Ok(()) } else { app.confirm("Carry it out?") }
+    lines.extend(notes.iter().map(|note| format!("NOTE  {note}")));
+    let text: String = lines.iter().map(|line| printable(line) + "\n").collect();
+    cluster.app.show_for_review(&text, !is_confirmed)?;
+    if is_confirmed { Ok(()) } else { cluster.app.confirm("Carry it out?") }
+}
+
+fn describe_newcomers(workspace: &Workspace, nodes: &[String], clients: &[String]) -> Vec<String> {
+    let description = &workspace.description;
+    let mut lines = Vec::new();
+    for node in description.nodes.iter().filter(|it| nodes.contains(&it.name.to_string())) {
+        lines.push(format!("    {}: a node on {}, which gets the root key", node.name, node.ssh));
+    }
+    for client in description.clients.iter().filter(|it| clients.contains(&it.name.to_string())) {
+        let name = &client.name;
+        let place = match description.agents.iter().find(|agent| agent.client == *name) {
+            Some(agent) => format!("on {}", agent.ssh),
+            None if workspace.beside(format!("{name}.csr")).exists() => {
+                format!("of whoever made {name}.csr")
+            }
+            None => format!("pki/{name}.key"),
+        };
+        let roles: Vec<_> = client.roles.iter().map(|role| role.name()).collect();
+        lines.push(format!("    {name}: the roles [{}], for the key {place}", roles.join(", ")));
+    }
+    lines
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_setup::up::{SAFE, Step};
-use conclave_setup::{MONITOR, SetupFile, node_config};
+use conclave_setup::{SetupFile, node_config};
 
 use super::cluster::Cluster;
 use super::directory::Directory;
@@ -40,9 +40,10 @@ pub(super) async fn carry_out(
             cluster.initialize().await
         }
         Step::Restart(name) => {
-            cluster.wait_until_open(Some(name)).await?;
+            machines.call::<()>(&machines.node(name).ssh, &Request::CheckNode).await?;
+            cluster.wait_until_spare(name).await?;
             machines.call::<()>(&machines.node(name).ssh, &Request::RestartNode).await?;
-            cluster.wait_until_open(None).await
+            cluster.wait_until_open().await
         }
         Step::RestartAll => {
             for request in [Request::StopNode, Request::RestartNode] {
@@ -50,7 +51,7 @@ pub(super) async fn carry_out(
                     machines.call::<()>(&node.ssh, &request).await?;
                 }
             }
-            cluster.wait_until_open(None).await
+            cluster.wait_until_open().await
         }
         Step::ProveShares => cluster.prove_shares().await,
         Step::StartJournal => cluster.start_journal().await,
@@ -114,8 +115,7 @@ pub(super) fn sign(
     for node in described.filter(|node| nodes.contains(&node.name.to_string())) {
         folder.provide_node(node).map_err(suggest_safe)?;
     }
-    let monitor = folder.request_path(MONITOR).exists().then_some(MONITOR);
-    for name in clients.iter().map(String::as_str).chain(monitor) {
+    for name in clients.iter().map(String::as_str) {
         if !folder.requests.contains_key(name)
             && !folder.request_path(name).exists()
             && !directory.certificate_path(name).exists()

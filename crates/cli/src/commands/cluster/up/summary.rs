@@ -57,7 +57,26 @@ pub(super) async fn show(
         let described = app.client()?.describe_key(request).await.ok();
         key = described.and_then(|it| it.value.key_metadata).map(|it| it.arn);
     }
-    let has_safe = facts.has_shares || directory.safe.join("ca.key").exists();
+    let is_safe_outdated = directory.is_safe_outdated()?;
+    let has_safe =
+        !is_safe_outdated && (facts.has_shares || directory.safe.join("ca.key").exists());
+    let mut notes = notes.to_vec();
+    if is_safe_outdated {
+        notes.push(format!(
+            "{} has the domain id of other operator shares, so its shares open no new backup, and it was not updated",
+            directory.safe.display()
+        ));
+    }
+    let others = description.clients.iter().filter(|client| client.name != *name);
+    let keys = others.map(|client| directory.pki.join(format!("{}.key", client.name)));
+    let keys: Vec<_> =
+        keys.filter(|path| path.exists()).map(|it| it.display().to_string()).collect();
+    if !keys.is_empty() {
+        notes.push(format!(
+            "whoever has {} acts as that client; give each key to its user, and delete it here",
+            keys.join(", ")
+        ));
+    }
     let client_env = directory.workspace.setup_dir().join("client.env");
     let problems = report.problems();
     let json = json!({
@@ -86,7 +105,7 @@ pub(super) async fn show(
         )?;
         write_agents(out, description, facts)?;
         write!(out, "{}", advice.access)?;
-        write_findings(out, &report, notes)?;
+        write_findings(out, &report, &notes)?;
         if has_safe {
             write_safe_advice(out, &directory.safe.display().to_string(), facts, &advice.flags)?;
         }
@@ -149,7 +168,10 @@ fn write_agents(out: &mut dyn Write, description: &Description, facts: &Facts) -
         out,
         "Give old SDKs the endpoint in code, or they call AWS. Other clients need this setting:"
     )?;
-    let endpoints: Vec<_> = description.nodes.iter().map(conclave_setup::Node::endpoint).collect();
+    let is_member =
+        |name: &str| facts.cluster.as_ref().is_some_and(|it| it.members.contains_key(name));
+    let members = description.nodes.iter().filter(|node| is_member(node.name.as_ref()));
+    let endpoints: Vec<_> = members.map(conclave_setup::Node::endpoint).collect();
     writeln!(out, "  CONCLAVE_ENDPOINTS={}", endpoints.join(","))
 }
 

@@ -62,7 +62,23 @@ pub(super) async fn survey(
         let Some(target) = machines.agent_target(&client).filter(|_| !was_removed) else {
             continue;
         };
-        check_clock(machines, target).await?;
+        let is_on_removed_node = description
+            .nodes
+            .iter()
+            .any(|node| node.ssh == *target && !facts.nodes.contains_key(node.name.as_ref()));
+        let reached = match is_on_removed_node {
+            true => Err(CliError::NotDone("its machine is that of a removed node".to_owned())),
+            false => check_clock(machines, target).await,
+        };
+        // One application's machine must not hold up a change of the cluster.
+        if let Err(error) = &reached
+            && facts.cluster.as_ref().is_some_and(|it| it.principals.contains(&client))
+            && !facts.is_first_setup
+        {
+            cluster.app.report_warning(&format!("the agent of {client} is left as it is: {error}"));
+            continue;
+        }
+        reached?;
         let state: AgentState = machines.call(target, &Request::ReadAgent).await?;
         facts.agents.insert(client.clone(), compare_agent(directory, &client, &state)?);
         agents.push((target, state));
@@ -129,6 +145,7 @@ fn compare_node(
         has_certificate: state.certificate.is_some()
             && certificates == [state.certificate.clone(), state.ca.clone()],
         changes,
+        is_disabled: !state.is_enabled,
         is_running: state.is_running,
         is_stale: state.is_stale,
     })

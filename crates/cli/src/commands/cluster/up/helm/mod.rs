@@ -188,7 +188,7 @@ impl Kubernetes {
     fn save_values(&self, directory: &Directory) -> Result<(), CliError> {
         let identity = self.identity(directory)?.to_values();
         save(directory.workspace.beside(IDENTITY_FILE), &identity)?;
-        if directory.safe.exists() {
+        if directory.safe.exists() && !directory.is_safe_outdated()? {
             let values = read_if_present(&self.release.values_path)?.unwrap_or_default();
             save(directory.safe.join("values.yaml"), &values)?;
             save(directory.safe.join("identity.json"), &identity)?;

@@ -46,9 +46,9 @@ impl Kubernetes {
                 save_forwarded_endpoint(directory)
             }
             Step::Restart(name) => {
-                cluster.wait_until_open(Some(name)).await?;
+                cluster.wait_until_spare(name).await?;
                 self.start(name).await?;
-                cluster.wait_until_open(None).await
+                cluster.wait_until_open().await
             }
             Step::RestartAll => {
                 let names: Vec<_> = self.forwards.keys().map(String::as_str).collect();
@@ -56,7 +56,7 @@ impl Kubernetes {
                 for name in names {
                     self.start(name).await?;
                 }
-                cluster.wait_until_open(None).await
+                cluster.wait_until_open().await
             }
             Step::ProveShares => cluster.prove_shares().await,
             Step::StartJournal => cluster.start_journal().await,

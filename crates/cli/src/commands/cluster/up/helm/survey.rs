@@ -84,6 +84,7 @@ impl Kubernetes {
                 has_current_domain_id: domain_id.is_some() && domain_id == current_id,
                 has_certificate: is_own == Some(true) && has_key,
                 changes,
+                is_disabled: false,
                 is_running: pod.is_running,
                 is_stale: pod.is_stale,
             };
