@@ -222,7 +222,7 @@ class Machines:
             printf '127.0.0.1 localhost\n%s\n' "$hosts" > /etc/hosts
 
             useradd --no-create-home --no-log-init --user-group --home-dir "/home/$user" --shell /bin/bash --password '*' "$user"
-            printf 'Defaults secure_path="%s"\n%s ALL=(ALL) NOPASSWD: ALL\n' "$PATH" "$user" > /etc/sudoers
+            printf 'Defaults secure_path="%s"\nroot,%s ALL=(ALL) NOPASSWD: ALL\n' "$PATH" "$user" > /etc/sudoers
             ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
             printf 'HostKey /etc/ssh/ssh_host_ed25519_key\nSubsystem sftp internal-sftp\n' > /etc/ssh/sshd_config
             echo "*.example.test $(cat /etc/ssh/ssh_host_ed25519_key.pub)" > /etc/ssh/ssh_known_hosts

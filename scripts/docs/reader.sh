@@ -102,10 +102,28 @@ renew_all() {
 
 # start_siem SERVER: starts rsyslog on the server, and gives the receiver and the nodes their TLS files.
 start_siem() {
-  conclave pki issue node siem --dir pki --host "$1.example.test" && conclave pki issue client siem-client --dir pki || return
+  conclave pki issue node siem --dir safe --out pki --host "$1.example.test" && conclave pki issue client siem-client --dir safe --out pki || return
   scp -q pki/{ca.pem,siem.pem,siem.key} "$1.example.test:" && on "$1" 'install -D -t /etc/siem ca.pem siem.*; systemctl restart rsyslog' || return
   for node in n1 n2 n3; do
     scp -q pki/siem-client.* "$node.example.test:" &&
       on "$node" 'install -m 600 -o conclave siem-client.* /etc/conclave/; cp /etc/conclave/ca.pem /etc/conclave/siem-ca.pem' || return
   done
+}
+
+# run_sops ARGUMENT...: runs SOPS on n1, as the README does.
+run_sops() {
+  on n1 AWS_ENDPOINT_URL_KMS=http://127.0.0.1:7480 AWS_SHARED_CREDENTIALS_FILE=/var/lib/conclave-agent/credentials sops "$@"
+}
+
+# Whether the first client of a small site decrypts its first ciphertext, and nobody has enrolled.
+decrypts() {
+  local entries
+  prints hunter2 run_sops decrypt secrets.yaml && entries="$(conclave audit list --action EnrolClient)" && [[ $entries != *EnrolClient* ]]
+}
+
+# put_ca FILE: puts the file in place of every CA file of a grown small site.
+put_ca() {
+  cp "$1" pki/ca.pem
+  for node in n1 n4; do ssh "$node.example.test" sudo tee /var/lib/conclave-agent/ca.pem <"$1" >/dev/null || return; done
+  trust "$PWD/pki/ca.pem"
 }

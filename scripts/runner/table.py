@@ -44,6 +44,7 @@ SOURCES = every(
     "scripts/checks/portability",
     "scripts/docs/check-links",
     "scripts/docs/check-rendering",
+    "scripts/docs/count-commands",
     "scripts/docs/figures check",
     "scripts/checks/lint-scripts",
     "scripts/checks/lint-console",

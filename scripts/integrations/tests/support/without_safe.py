@@ -50,13 +50,15 @@ subject_prefix = "system:serviceaccount:{{account}}:"
     )
     for name in HOSTS:
         hsm.create_token(Path(name).resolve())
-    guide.shell(MACHINES)
-    guide.follow("1. Prepare the machines", "3. Describe the cluster", "4. Install the nodes")
+    guide.follow("2. Describe the cluster")
+    by_hand = Guide("docs/guides/start-by-hand.md")
+    by_hand.shell(MACHINES)
+    by_hand.follow("1. Prepare the machines", "3. Describe the cluster", "4. Install the nodes")
     servers = start_nodes()
     codes = [Path(name, "run/start-code") for name in HOSTS]
     wait_for("the start codes", lambda: all(code.exists() for code in codes))
     Path("start-codes").write_text("".join(code.read_text() for code in codes))
-    guide.follow("5. Initialize the cluster", "6. Encrypt")
+    by_hand.follow("5. Initialize the cluster", "6. Encrypt")
     for file in Path("setup").glob("*.env"):
         os.environ.update(shlex.split(line)[1].split("=", 1) for line in file.read_text().splitlines())
     shutil.rmtree("shares")
