@@ -1,4 +1,4 @@
-//! Three real nodes from generated files, as in `docs/guides/start-a-cluster.md`.
+//! Three real nodes from generated files, as in `docs/guides/start-by-hand.md`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
