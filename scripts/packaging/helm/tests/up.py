@@ -180,7 +180,7 @@ def check_growth(secrets: dict[str, Json]) -> None:
 def kill_at(folder: Path, step: str, delay_secs: float) -> None:
     """Kills the command together with its kubectl and helm."""
     options: Json = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    with subprocess.Popen(UP, cwd=folder, text=True, start_new_session=True, **options) as process:
+    with subprocess.Popen([*UP, "--yes"], cwd=folder, text=True, start_new_session=True, **options) as process:
         for line in process.stdout or []:
             print(f"    {line}", end="")
             if line.startswith(step):
@@ -199,7 +199,7 @@ def check_interruptions() -> None:
         kill_at(folder, step, delay_secs)
         secrets = secrets or read_secrets(namespace)
         print(f"ok  killed during `{step}`")
-    result = json.loads(run(*UP, "--output=json", cwd=folder))
+    result = json.loads(run(*UP, "--yes", "--output=json", cwd=folder))
     assert result["domain_id"] == (folder / "safe/domain-id").read_text().strip() and result["key_arn"], result
     assert "prove the operator shares" in result["steps"] and read_secrets(namespace) == secrets, result
     print("ok  the repeated command ends with one domain, a proved share, and the first Secrets")

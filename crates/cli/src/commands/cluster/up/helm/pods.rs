@@ -23,6 +23,8 @@ pub(super) struct Pod {
     pub(super) has_volume: bool,
     /// Whether the status of the StatefulSet is about its present template.
     is_observed: bool,
+    /// Whether the scheduler has found no machine for the pod.
+    is_unschedulable: bool,
     /// Why the pod does not run.
     reason: String,
 }
@@ -41,6 +43,7 @@ impl Release {
     pub(super) async fn update_pod(&self, node: &str) -> Result<(), CliError> {
         let name = self.pod_name(node);
         let deadline = Instant::now() + START_WAIT_MAX;
+        let mut may_reschedule = true;
         loop {
             let pod = self.read_pod(node).await?;
             if pod.is_observed && pod.is_running && !pod.is_stale {
@@ -55,7 +58,9 @@ impl Release {
                     self.values.object_of(node)
                 ))));
             }
-            if pod.is_observed && pod.is_stale {
+            // After the pod that was in its way has gone, the scheduler may take minutes to try again.
+            let reschedules = pod.is_unschedulable && std::mem::take(&mut may_reschedule);
+            if reschedules || (pod.is_observed && pod.is_stale) {
                 self.delete_pods(&[node]).await?;
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -91,6 +96,9 @@ impl Pod {
             has_volume: !text(&claim["spec"]["volumeName"]).is_empty(),
             is_observed: !set.is_null()
                 && set["metadata"]["generation"] == set["status"]["observedGeneration"],
+            is_unschedulable: items(&pod["status"]["conditions"])
+                .iter()
+                .any(|it| it["reason"] == "Unschedulable"),
             reason: reasons.find_map(Value::as_str).unwrap_or("no state is reported").to_owned(),
         }
     }
