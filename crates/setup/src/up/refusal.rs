@@ -17,7 +17,7 @@ pub enum Refusal {
     )]
     HasShares,
     #[error(
-        "{0} has or had a cluster that this directory does not know. Run the command in that cluster's directory, or restore it (guides/restore.md)"
+        "{0} has or had a cluster that this directory does not know. Run the command in that cluster's directory, or without hosts and with its safe in --safe"
     )]
     ForeignNode(String),
     #[error(

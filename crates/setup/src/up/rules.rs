@@ -141,6 +141,7 @@ impl<'a> Planner<'a> {
             self.add(Step::Certify { nodes, clients: new_clients.clone() });
         }
         self.plan_voters(cluster);
+        self.plan_moves(cluster);
         if self.facts.is_first_setup {
             self.plan_first_setup(cluster);
         }
@@ -161,6 +162,9 @@ impl<'a> Planner<'a> {
             }
         }
         let new_nodes: Vec<_> = new_nodes.into_iter().map(|(name, _)| name).collect();
+        if !new_nodes.is_empty() && self.nodes().count() == 2 {
+            self.plan.notes.push("two nodes survive no failure; list three".to_owned());
+        }
         if cluster.can_approve && !new_nodes.is_empty() {
             self.add(Step::AddNodes(new_nodes.clone()));
         }
@@ -226,6 +230,14 @@ impl<'a> Planner<'a> {
 
     /// The cluster refuses the name of a removed principal, so a lost note undoes no removal either.
     fn find_new_clients(&mut self, cluster: &ClusterFacts) -> Vec<String> {
+        let listed = &self.description.clients;
+        for name in self.facts.created_clients.intersection(&cluster.principals) {
+            if listed.iter().all(|client| client.name.as_ref() != name.as_str()) {
+                self.plan.notes.push(format!(
+                    "{name} is not in the description, but KEEPS ITS ACCESS until you run `conclave principal remove {name}`"
+                ));
+            }
+        }
         let mut new_clients = Vec::new();
         for client in &self.description.clients {
             let name = client.name.to_string();
@@ -274,6 +286,24 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// The nodes take no new location for the right one by themselves, because it may be an empty mount point.
+    fn plan_moves(&mut self, cluster: &ClusterFacts) {
+        let members = || self.nodes().filter(|(_, node)| node.has_data);
+        let moves =
+            |setting| members().any(|(_, node)| node.changes.iter().any(|it| it == setting));
+        let (moves_backups, moves_archive) = (moves("backup.to"), moves("audit.archive_to"));
+        if moves_backups && cluster.has_journal {
+            if cluster.members.values().all(|member| member.unseals_itself()) {
+                self.add(Step::AdoptBackups);
+            } else {
+                self.plan.notes.push("once all nodes have restarted, run `conclave backup journal set follow --adopt`, or the journal saves nothing".to_owned());
+            }
+        }
+        if moves_archive {
+            self.plan.notes.push("the nodes archive nothing in a new location unless it has a copy of the old one (guides/audit-archive.md#restore-or-move-it)".to_owned());
+        }
+    }
+
     /// A repetition would undo what people have changed since. So these steps end before any agent
     /// serves, and the one that may take long comes first.
     fn plan_first_setup(&mut self, cluster: &ClusterFacts) {
@@ -306,7 +336,7 @@ impl<'a> Planner<'a> {
             }
             match agent {
                 AgentFacts::Absent { has_key: false } if !is_new => self.plan.notes.push(format!(
-                    "{client} exists already, and its key is not on the agent's machine. Enrol that machine with a token (guides/certificates.md), or list a client with a new name"
+                    "{client} exists already, and its key is not on the agent's machine. Enrol that machine with a token (guides/certificates.md), or list a client with a new name. An agent on another machine keeps running"
                 )),
                 AgentFacts::Present { endpoints } if *endpoints == wanted => {}
                 _ => self.add(Step::StartAgent(client.clone(), wanted.clone())),

@@ -246,7 +246,7 @@ impl Site {
                 self.has_journal |= *step == Step::StartJournal;
                 self.has_key |= *step == Step::CreateKey;
             }
-            Step::ProveShares | Step::VerifyBackup => {}
+            Step::ProveShares | Step::VerifyBackup | Step::AdoptBackups => {}
             Step::EndFirstSetup => (self.is_first_setup, self.was_finished) = (false, true),
         }
         true
@@ -403,6 +403,8 @@ fn a_member_keeps_its_address_and_the_settings_of_its_seal() {
     assert_eq!(steps.last(), Some(&Step::Restart("n1".to_owned())));
     let without_key = plan_with("type = \"file\"\nfile =", "type = \"operator\"\n#", "seal.type");
     assert_eq!(without_key, Err(Refusal::SealMissing { node: "n1".to_owned(), seal: "file" }));
+    let steps = plan_with("/shared", "/other", "backup.to").unwrap();
+    assert_eq!(steps.last(), Some(&Step::AdoptBackups));
     let moved = plan_with("address = \"n1\"", "address = \"n7\"", "peer.advertise");
     assert!(matches!(moved, Err(Refusal::FixedSetting { .. })));
 }

@@ -33,6 +33,8 @@ pub enum Step {
     ProveShares,
     /// Turns the key journal on.
     StartJournal,
+    /// Makes the nodes' new backup location the repository of the key journal.
+    AdoptBackups,
     /// Creates [`FIRST_ALIAS`], unless it exists.
     CreateKey,
     /// Adds nodes, with approvals from the shares in the safe.
@@ -67,6 +69,9 @@ impl fmt::Display for Step {
             Self::RestartAll => f.write_str("restart all nodes at once, as after a power cut"),
             Self::ProveShares => f.write_str("prove the operator shares"),
             Self::StartJournal => f.write_str("turn the key journal on"),
+            Self::AdoptBackups => {
+                f.write_str("continue the backups and the key journal in the new location")
+            }
             Self::CreateKey => write!(f, "create the key {FIRST_ALIAS}"),
             Self::AddNodes(nodes) => write!(f, "add {} to the cluster", nodes.join(", ")),
             Self::RequestApprovals(nodes) => {

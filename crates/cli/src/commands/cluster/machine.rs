@@ -1,5 +1,6 @@
 //! The machine of a node: the directory of the configuration, and the user of the service.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, lchown};
@@ -8,15 +9,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
+use conclave_server::Config;
 use rustix::process::geteuid;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
+use super::env_file;
 use crate::{error::CliError, files, output::printable};
 
 /// The service must reach its files under any umask of the caller.
 const FOLDER_MODE: u32 = 0o755;
 const FILE_MODE: u32 = 0o644;
+/// The packaged unit takes the variables for a bucket from this file.
+pub(super) const S3_ENV_FILE: &str = "s3.env";
 /// Works also for a user who cannot enter the program's directory.
 pub(super) const THIS_PROGRAM: &str = "/proc/self/exe";
 
@@ -63,6 +68,12 @@ impl Machine {
             command.uid(self.uid).gid(self.gid);
         }
         command
+    }
+
+    pub(super) fn read_s3_variables(&self) -> Result<BTreeMap<String, String>, CliError> {
+        let path = self.path(S3_ENV_FILE);
+        let text = path.exists().then(|| Config::read_text(&path)).transpose()?;
+        Ok(env_file::parse(&text.unwrap_or_default()))
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -123,6 +134,10 @@ impl Machine {
     /// cannot read. Returns the warnings.
     pub(super) fn check_config(&self, config: &Path) -> Result<Vec<String>, CliError> {
         let mut command = self.command_as_user(THIS_PROGRAM);
+        // Only root can read the file.
+        if geteuid().is_root() {
+            command.envs(self.read_s3_variables()?);
+        }
         command.args(["--output", "json", "server", "--check", "--config"]).arg(config);
         let output = command.stdin(Stdio::null()).output().map_err(failed("check", config))?;
         let text = |value: &Value| printable(value.as_str().unwrap_or_default());

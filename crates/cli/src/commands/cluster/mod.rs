@@ -10,6 +10,7 @@
 
 mod certificates;
 mod configure;
+mod env_file;
 mod install;
 mod machine;
 mod request;
@@ -28,12 +29,13 @@ use crate::{app::App, error::CliError};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Set up a cluster on this machine, or on others through ssh; or make it match its description.
+    /// Set up a cluster on this machine, on others through ssh, or in Kubernetes; later, change or grow it.
     ///
     /// Each machine needs the package, and ssh must lead to root, or to a user with sudo without a
     /// password. The command checks all machines before it changes any. After an interruption, repeat it.
     ///
-    /// A new cluster leaves the directory `safe`, with the CA's key and the operator shares.
+    /// A new cluster leaves the directory `safe`, with the CA's key and the operator shares. A later run
+    /// applies new settings, nodes, clients and agents, but never removes anything.
     Up(UpArgs),
     /// The part of `up` that runs on each machine. Its messages are no stable interface.
     #[command(hide = true)]

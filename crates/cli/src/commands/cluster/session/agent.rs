@@ -6,7 +6,8 @@ use conclave_client::settings::variables;
 use conclave_pki::create_request_for;
 
 use super::messages::{AgentIdentity, AgentState};
-use super::{env_file, programs};
+use super::programs;
+use crate::commands::cluster::env_file;
 use crate::commands::cluster::install::read_if_present;
 use crate::commands::cluster::machine::{Machine, MachineArgs};
 use crate::commands::cluster::request;

@@ -10,13 +10,11 @@ use std::process::Command;
 use conclave_backup::{Location, Repository};
 
 use super::messages::S3Access;
-use super::{env_file, programs};
-use crate::commands::cluster::install::read_if_present;
-use crate::commands::cluster::machine::{Machine, MachineArgs, THIS_PROGRAM, failed};
+use super::programs;
+use crate::commands::cluster::env_file;
+use crate::commands::cluster::machine::{Machine, MachineArgs, S3_ENV_FILE, THIS_PROGRAM, failed};
 use crate::{error::CliError, files};
 
-/// The packaged unit reads this file.
-const S3_ENV_FILE: &str = "s3.env";
 const S3_CA_FILE: &str = "s3-ca.pem";
 const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 const DROP_IN: &str = "/etc/systemd/system/conclave.service.d/locations.conf";
@@ -84,7 +82,7 @@ pub(super) fn check(
     }
     let machine = open_node_machine()?;
     let mut variables =
-        s3.map_or_else(|| read_s3_variables(&machine), |s3| Ok(s3.variables.clone()))?;
+        s3.map_or_else(|| machine.read_s3_variables(), |s3| Ok(s3.variables.clone()))?;
     let bundle = s3.and_then(|s3| s3.ca_bundle.as_deref()).map(|pem| machine.stage(pem));
     let bundle = bundle.transpose()?;
     if let Some(file) = &bundle {
@@ -123,7 +121,7 @@ pub(crate) async fn probe(location: &str, writes: bool) -> Result<bool, CliError
 /// Returns false if the location has no backup yet.
 pub(super) fn verify_backups(location: &str, domain_id: &str) -> Result<bool, CliError> {
     let machine = open_node_machine()?;
-    let variables = read_s3_variables(&machine)?;
+    let variables = machine.read_s3_variables()?;
     if programs::run(&mut probe_command(&machine, location, variables.clone()), "")?.trim()
         != "true"
     {
@@ -136,10 +134,6 @@ pub(super) fn verify_backups(location: &str, domain_id: &str) -> Result<bool, Cl
 
 pub(super) fn has_s3_access(machine: &Machine) -> bool {
     machine.path(S3_ENV_FILE).exists()
-}
-
-pub(super) fn read_s3_variables(machine: &Machine) -> Result<BTreeMap<String, String>, CliError> {
-    Ok(env_file::parse(&read_if_present(&machine.path(S3_ENV_FILE))?.unwrap_or_default()))
 }
 
 pub(super) fn save_s3_access(machine: &Machine, s3: &S3Access) -> Result<(), CliError> {

@@ -5,7 +5,6 @@
 //! repeated `up` never meets a half-done request of an interrupted one.
 
 mod agent;
-mod env_file;
 mod location;
 pub(super) mod messages;
 mod node;

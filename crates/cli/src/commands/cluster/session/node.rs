@@ -6,9 +6,7 @@ use std::process::Command;
 use conclave_pki::NodeName;
 use conclave_setup::{SetupFile, read_setting};
 
-use super::location::{
-    allow_writes, has_s3_access, open_node_machine, read_s3_variables, save_s3_access,
-};
+use super::location::{allow_writes, has_s3_access, open_node_machine, save_s3_access};
 use super::messages::{NodeState, S3Access};
 use super::programs::{self, conclave};
 use crate::commands::cluster::install::{CONFIG_FILE, has_domain, read_if_present};
@@ -61,22 +59,20 @@ pub(super) fn install(setup: &str, replace: bool, s3: Option<&S3Access>) -> Resu
     let locations = ["backup.to", "audit.archive_to"].map(|name| read_setting(&config, name));
     allow_writes(&machine, &Vec::from_iter(locations.into_iter().flatten()))?;
     s3.map_or(Ok(()), |s3| save_s3_access(&machine, s3))?;
-    let variables = read_s3_variables(&machine)?;
     let mut command = conclave(Command::new(THIS_PROGRAM), &["cluster", "install"]);
-    programs::run(command.args(replace.then_some("--replace")).envs(variables), setup).map(drop)
+    programs::run(command.args(replace.then_some("--replace")), setup).map(drop)
 }
 
 pub(super) fn set_domain_id(id: &str) -> Result<(), CliError> {
-    let variables = read_s3_variables(&open_node_machine()?)?;
     let mut command = conclave(Command::new(THIS_PROGRAM), &["cluster", "set-domain-id", id]);
-    programs::run(command.envs(variables), "").map(drop)
+    programs::run(&mut command, "").map(drop)
 }
 
 pub(super) fn check() -> Result<(), CliError> {
     let machine = open_node_machine()?;
     let mut command =
         conclave(machine.command_as_user(THIS_PROGRAM), &["server", "--check", "--config"]);
-    command.arg(machine.path(CONFIG_FILE)).envs(read_s3_variables(&machine)?);
+    command.arg(machine.path(CONFIG_FILE)).envs(machine.read_s3_variables()?);
     programs::run(&mut command, "").map(drop).map_err(|error| {
         CliError::NotDone(format!("the node would not open again, so keep it running: {error}"))
     })

@@ -189,7 +189,7 @@ impl Cluster<'_> {
         let operator = &directory.workspace.description.operator;
         let app = directory.app_of(self.app, operator, &self.endpoints, Duration::ZERO)?;
         operator::run(&app, parse(words)?).await?;
-        directory.save_settings()
+        directory.save_settings(true).map(drop)
     }
 
     pub(super) async fn prove_shares(&self) -> Result<(), CliError> {
@@ -199,6 +199,14 @@ impl Cluster<'_> {
 
     pub(super) async fn start_journal(&self) -> Result<(), CliError> {
         let words = words(&["journal", "set", JournalMode::Follow.name()]);
+        backup::run(&self.administrator()?, parse(words)?).await
+    }
+
+    /// Keeps the journal's mode.
+    pub(super) async fn adopt_backups(&self) -> Result<(), CliError> {
+        let readiness = self.require_status().await?.restart_readiness.unwrap_or_default();
+        let words =
+            words(&["journal", "set", &readiness.journal.unwrap_or_default().mode, "--adopt"]);
         backup::run(&self.administrator()?, parse(words)?).await
     }
 

@@ -57,6 +57,22 @@ impl Directory {
         Ok(directory)
     }
 
+    /// Refuses a safe that is needed or was named, but is not there.
+    pub(super) fn check_safe(&self, is_named: bool) -> Result<(), CliError> {
+        let is_needed = match self.init_progress() {
+            InitProgress::NotBegun => false,
+            InitProgress::Begun | InitProgress::Committed => true,
+            InitProgress::Finished => is_named,
+        };
+        match ["ca.key", DOMAIN_ID_FILE].iter().any(|name| self.safe.join(name).exists()) {
+            false if is_needed => Err(refuse(
+                &self.safe,
+                "has neither ca.key nor domain-id, and so is no safe; name the right directory with --safe",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn init_progress(&self) -> InitProgress {
         let is_unfinished = self.workspace.setup_dir().join(UNFINISHED_INIT_FILE).exists();
         match (self.domain_env_path().is_some(), is_unfinished) {
@@ -217,15 +233,18 @@ impl Directory {
         files::write_output(Some(path), text.as_bytes(), files::PUBLIC)
     }
 
-    /// Writes the settings for the command line, and brings the copies in the safe up to date.
-    pub(super) fn save_settings(&self) -> Result<(), CliError> {
+    /// Writes the settings for the command line. If the description `is_complete`, also brings the
+    /// copies in the safe up to date, and returns whether the safe was there for that.
+    pub(super) fn save_settings(&self, is_complete: bool) -> Result<bool, CliError> {
         let domain_env = self.read_domain_env()?;
         let (operator, _) = administrator(&self.workspace.description);
         let mut written = tool_files(&self.workspace, &self.pki, operator, &domain_env)?;
         let saved = self.workspace.setup_dir().join(DOMAIN_ENV_FILE);
         written.push(NewFile::public(saved, "", domain_env.clone()));
         self.save_description()?;
-        if self.id_in_safe()?.is_some() && !self.is_safe_outdated()? {
+        let updates_safe =
+            is_complete && self.id_in_safe()?.is_some() && !self.is_safe_outdated()?;
+        if updates_safe {
             let mut copies = vec![
                 (DESCRIPTION_FILE, Some(self.workspace.text.clone())),
                 (DOMAIN_ENV_FILE, Some(domain_env)),
@@ -242,7 +261,7 @@ impl Directory {
                 written.extend(text.map(|text| NewFile::public(path, "", text)));
             }
         }
-        written.iter().try_for_each(NewFile::write)
+        written.iter().try_for_each(NewFile::write).map(|()| updates_safe)
     }
 
     /// After `sudo`, gives the files to the owner of the directory, who could not use them otherwise.

@@ -23,7 +23,7 @@ use conclave_backup::Location;
 use conclave_setup::up::{
     Facts, InitProgress, Plan, ROUNDS_MAX, SAFE, Step, first_description, plan,
 };
-use conclave_setup::{SshTarget, check_archive, review_edits};
+use conclave_setup::{SshTarget, check_archive, initial_values, review_edits};
 
 use self::cluster::Cluster;
 use self::directory::Directory;
@@ -81,7 +81,7 @@ pub(super) async fn run(app: &App, args: &UpArgs) -> Result<(), CliError> {
         let (mut pods, directory) =
             opened.map_err(|error| CliError::Hinted(Box::new(error), "Nothing was changed."))?;
         let cluster = Cluster { app, directory: &directory, endpoints: pods.endpoints() };
-        let result = converge(&mut pods, &cluster, args.yes).await;
+        let result = converge(&mut pods, &cluster, args).await;
         directory.hand_over();
         return result;
     }
@@ -97,7 +97,7 @@ pub(super) async fn run(app: &App, args: &UpArgs) -> Result<(), CliError> {
         Cluster { app, directory: &directory, endpoints: directory.workspace.endpoints() };
     let mut machines = Machines::new(&directory.workspace.description);
     app.print_warning("Checking the machines.");
-    let result = converge(&mut machines, &cluster, args.yes).await;
+    let result = converge(&mut machines, &cluster, args).await;
     directory.hand_over();
     result
 }
@@ -151,16 +151,36 @@ fn check_description(app: &App, workspace: &Workspace) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Notes about the edits that no step carries out. The rules deal with new and missing clients.
+fn check_edits(workspace: &Workspace) -> Result<Vec<String>, CliError> {
+    let Some(mut initial) = workspace.load_initial_values()? else { return Ok(Vec::new()) };
+    let present = initial_values(&workspace.description);
+    if let Some(key) =
+        ["domain_name", "account"].iter().find(|it| initial.get(**it) != present.get(**it))
+    {
+        return Err(workspace.refuse(format!(
+            "{key} is part of every key's ARN, and cannot change; undo the edit"
+        )));
+    }
+    initial.retain(|key, _| !key.starts_with("clients.") || present.contains_key(key));
+    for (key, roles) in present.into_iter().filter(|(key, _)| key.starts_with("clients.")) {
+        initial.entry(key).or_insert(roles);
+    }
+    Ok(review_edits(&initial, &workspace.description))
+}
+
 /// Plans and acts in rounds, until no step is left.
 async fn converge(
     site: &mut impl Site,
     cluster: &Cluster<'_>,
-    is_confirmed: bool,
+    args: &UpArgs,
 ) -> Result<(), CliError> {
     let (app, directory) = (cluster.app, cluster.directory);
     let description = &directory.workspace.description;
     let mut done = Vec::new();
     let mut began_empty = None;
+    directory.check_safe(args.safe.is_some())?;
+    let edits = check_edits(&directory.workspace)?;
     cluster.prepare().await?;
     // A run that initializes the cluster goes on without a question.
     let is_in_use = directory.init_progress() == InitProgress::Finished;
@@ -179,15 +199,23 @@ async fn converge(
                 false => error,
             })?;
         if steps.is_empty() {
-            directory.save_settings()?;
-            let advice = site.finish(cluster).await?;
-            if let Some(initial) = directory.workspace.load_initial_values()? {
-                notes.extend(review_edits(&initial, description));
+            let mut members = facts.cluster.iter().flat_map(|cluster| cluster.members.keys());
+            let is_listed = |name: &String| {
+                description.nodes.iter().any(|it| it.name.as_ref() == name.as_str())
+            };
+            let has_updated_safe = directory.save_settings(members.all(is_listed))?;
+            if !has_updated_safe && !done.is_empty() {
+                notes.push(
+                    "a restore needs the present description; copy cluster.toml into the safe"
+                        .to_owned(),
+                );
             }
+            let advice = site.finish(cluster).await?;
+            notes.extend(edits);
             return summary::show(cluster, &facts, &done, &notes, &advice).await;
         }
         if is_in_use {
-            review_plan(cluster, &steps, &notes, is_confirmed)?;
+            review_plan(cluster, &steps, &notes, args.yes)?;
         }
         for step in &steps {
             app.print_warning(&printable(&format!("- {step}")));

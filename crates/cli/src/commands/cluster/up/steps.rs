@@ -54,6 +54,7 @@ pub(super) async fn carry_out(
             cluster.wait_until_open().await
         }
         Step::ProveShares => cluster.prove_shares().await,
+        Step::AdoptBackups => cluster.adopt_backups().await,
         Step::StartJournal => cluster.start_journal().await,
         Step::CreateKey => cluster.create_key().await,
         Step::AddNodes(names) => {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use conclave_analysis::health::{Report, Severity};
 use conclave_kms::access::BuiltInRole;
 use conclave_proto::v1::{DescribeKeyRequest, StatusResponse};
-use conclave_setup::up::{FIRST_ALIAS, Facts, administrator};
+use conclave_setup::up::{AgentFacts, FIRST_ALIAS, Facts, administrator};
 use conclave_setup::{Description, node_config, read_setting};
 use serde_json::json;
 
@@ -84,6 +84,7 @@ pub(super) async fn show(
         "notes": notes,
         "domain_id": domain_id_of(&status)?.to_string(),
         "nodes": Vec::from_iter(status.nodes.iter().map(|node| &node.id)),
+        "endpoints": Vec::from_iter(status.nodes.iter().map(|node| format!("https://{}", node.api))),
         "key_arn": key,
         "client_env": client_env,
         "safe": has_safe.then_some(&directory.safe),
@@ -112,9 +113,9 @@ pub(super) async fn show(
         Ok(())
     })?;
     match problems.iter().any(|problem| problem.severity == Severity::Failure) {
-        true => Err(CliError::NotDone(
-            "the cluster has problems; follow the next steps above".to_owned(),
-        )),
+        true => {
+            Err(CliError::NotDone("the cluster has problems; see `conclave doctor`".to_owned()))
+        }
         false => Ok(()),
     }
 }
@@ -146,8 +147,8 @@ fn write_parts(
 }
 
 fn write_agents(out: &mut dyn Write, description: &Description, facts: &Facts) -> io::Result<()> {
-    let agents =
-        description.agents.iter().filter(|it| facts.agents.contains_key(it.client.as_ref()));
+    let runs = |client: &str| matches!(facts.agents.get(client), Some(AgentFacts::Present { .. }));
+    let agents = description.agents.iter().filter(|it| runs(it.client.as_ref()));
     let agents: Vec<_> = agents.map(|it| format!("{} on {}", it.client, it.ssh.host)).collect();
     if agents.is_empty() {
         return Ok(());
@@ -155,7 +156,7 @@ fn write_agents(out: &mut dyn Write, description: &Description, facts: &Facts) -
     writeln!(out, "  agents   {}", agents.join(", "))?;
     writeln!(
         out,
-        "\nOn an agent's machine, an application that may read the credentials file connects with:"
+        "\nOn an agent's machine, root connects like this. Give any other user a private copy of the file:"
     )?;
     writeln!(
         out,

@@ -59,6 +59,7 @@ impl Kubernetes {
                 cluster.wait_until_open().await
             }
             Step::ProveShares => cluster.prove_shares().await,
+            Step::AdoptBackups => cluster.adopt_backups().await,
             Step::StartJournal => cluster.start_journal().await,
             Step::CreateKey => {
                 cluster.create_key().await?;
