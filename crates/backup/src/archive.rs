@@ -122,11 +122,12 @@ mod tests {
     #[tokio::test]
     async fn only_the_start_of_an_oversized_file_is_read() {
         let dir = tempfile::tempdir().unwrap();
-        let file = std::fs::File::create(dir.path().join("large")).unwrap();
+        std::fs::create_dir(dir.path().join("entries")).unwrap();
+        let file = std::fs::File::create(dir.path().join("entries/large")).unwrap();
         file.set_len(FILE_BYTES_MAX + 1).unwrap();
         let location = Location::Folder(dir.path().to_owned());
         let store = ArchiveStore::connect(&location, false).await.unwrap();
-        let content = store.read("large").await.unwrap().unwrap();
+        let content = store.read("entries/large").await.unwrap().unwrap();
         assert_eq!(content.len() as u64, OVERSIZED_START_BYTES);
     }
 }

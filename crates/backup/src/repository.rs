@@ -112,12 +112,12 @@ impl Repository {
         Ok(ids)
     }
 
-    /// Writes and deletes a small object beside the folders, to test the right to do so.
+    /// Writes and deletes a small object in a folder of its own, to test the right to do so.
     ///
     /// # Errors
     /// If the store refuses either.
     pub async fn test_write(&self) -> Result<(), BackupError> {
-        const OBJECT: &str = "write-test";
+        const OBJECT: &str = "write-test/object";
         let written = self.storage.write(OBJECT, io::Cursor::new(OBJECT)).await;
         written.map_err(|error| self.location.failed("write to", error))?;
         self.storage.delete(OBJECT).await.map_err(|error| self.location.failed("delete in", error))

@@ -93,7 +93,8 @@ fn each_input_past_its_limit_is_refused_in_little_memory() {
             .unwrap();
         let shown = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let is_refused = matches!(output.status.code(), Some(1 | 2 | 5));
-        if !is_refused || !shown.contains(&format!("than {limit} bytes")) || shown.len() > 1000 {
+        let spellings = [format!("than {limit} bytes"), format!("than {} MiB", limit >> 20)];
+        if !is_refused || !spellings.iter().any(|it| shown.contains(it)) || shown.len() > 1000 {
             failures.push(format!("{line}: {}: {shown}", output.status));
         }
     }

@@ -34,7 +34,7 @@ const OTHER_VERBS: &str = "\
     reject remove renew replace replay replicate request reset restore resume retire revoke rotate \
     rotate-domain-key rotate-root schedule-deletion seal server set set-domain-id set-keys \
     set-primary set-region set-roles set-tags sign sign-ca start-code suspend tag token trust \
-    undelete undrain unfollow unseal untag update update-description verify-mac verify-receipt zone";
+    undelete undrain unfollow unseal up untag update update-description verify-mac verify-receipt zone";
 const OTHER_COMMANDS: [&str; 3] = ["hsm check", "key verify", "mfa verify"];
 
 const ABSENCES: [&str; 8] =
