@@ -85,7 +85,7 @@ impl Browser {
     pub(crate) async fn send(&self, method: &str, path: &str, body: String) -> Response<Bytes> {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in &self.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(Full::<Bytes>::from(body)).unwrap();
         let (head, body) = self.console.respond(request).await.into_parts();

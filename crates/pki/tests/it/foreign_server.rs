@@ -37,7 +37,7 @@ fn old_pair() -> CertifiedKey {
 
 /// A certificate for the host `kms` and its key, in PEM.
 fn generate_pair() -> (String, String) {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let parameters = rcgen::CertificateParams::new(vec!["kms".to_owned()]).unwrap();
     (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem())
 }
