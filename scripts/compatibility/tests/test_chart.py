@@ -50,7 +50,7 @@ class ChartTest(unittest.TestCase):
         self.assertEqual(self.breaks(), ["priorityClassName in a template is gone (was: used)"])
 
     def test_a_new_requirement_or_a_narrower_range_fails(self):
-        self.values["nodes"]["additionalProperties"]["required"].append("dataFolder")
+        self.values["nodes"]["additionalProperties"].setdefault("required", []).append("dataFolder")
         self.values["startSecondsMax"]["minimum"] = 601
         breaks = self.breaks()
         self.assertIn("aws-seal.yaml is refused at $.nodes.n1: 'dataFolder' is a required property", breaks)
