@@ -301,6 +301,9 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
             " (new principals are lost; with Replaces=true, the old credentials work again, so revoke \
              them before clients return)"
         }
+        A::IssueCertificate => {
+            " (nodes refuse these certificates; the share holders approve `conclave pki issue` again)"
+        }
         A::CreateEnrolmentToken => " (the tokens stop working)",
         A::CreateIssuingCa | A::EnableIssuingCa => " (check `conclave certificate ca status`)",
         A::RetireIssuingCa => {

@@ -64,7 +64,7 @@ impl Enrolments {
     /// Combines the whole list of principals with the whole inventory of certificates.
     pub fn new(principals: &[PrincipalInfo], inventory: &[CertificateInfo]) -> Self {
         let mut by_name: BTreeMap<&str, Vec<&CertificateInfo>> = BTreeMap::new();
-        for certificate in inventory.iter().filter(|it| it.kind == "client") {
+        for certificate in inventory.iter().filter(|it| it.kind == "client" && !it.has_no_rights) {
             by_name.entry(&certificate.name).or_default().push(certificate);
         }
         let open = by_name.values().flatten().filter_map(|it| OpenToken::new(it)).collect();
@@ -262,6 +262,7 @@ mod tests {
             },
             CertificateInfo { descends_from_token: true, ..entry("oldest", "valid") },
             CertificateInfo { token, ..entry("next", "token") },
+            CertificateInfo { has_no_rights: true, ..entry("keys", "valid") },
         ];
         let found = Enrolments::new(&principals, &inventory);
         assert!(found.by_one_person().map(|it| &it.name).eq(["alone", "older", "oldest"]));

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::accounts::caller_account;
 use conclave_audit::action::AuditAction;
-use conclave_audit::parameters::{EXTENDS, MARKED, REPLACES, ROLES, parameter};
+use conclave_audit::parameters::{
+    EXTENDS, MARKED, REPLACED_PERSON, REPLACES, ROLES, SUCCESSOR, parameter,
+};
 use conclave_kms::access::BuiltInRole;
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::CertificateState;
@@ -23,6 +25,7 @@ use crate::text::utc;
 enum Lockout {
     Expired,
     RenewedTwice,
+    Approved,
     Replaced,
     Enrolled,
 }
@@ -32,6 +35,7 @@ impl Lockout {
         match self {
             Self::Expired => "expired",
             Self::RenewedTwice => "renewed-twice",
+            Self::Approved => "approved",
             Self::Replaced => "replaced",
             Self::Enrolled => "enrolled",
         }
@@ -41,6 +45,7 @@ impl Lockout {
         match self {
             Self::Expired => "its newest certificate in the backup has expired",
             Self::RenewedTwice => "has renewed more than once since the backup",
+            Self::Approved => "has got its certificate from the share holders after the backup",
             Self::Replaced => {
                 "its replaced credentials work again; revoke them before clients return"
             }
@@ -59,6 +64,8 @@ pub struct LockedOutClients {
     new_roles: BTreeMap<String, Vec<PrincipalName>>,
     /// Those of them who have enrolled with a mark.
     people: BTreeSet<String>,
+    /// The marked people whose names have got a new key, and whether as a successor.
+    replaced_people: BTreeMap<String, bool>,
     /// The number of machines that have joined a principal after its first.
     further_machines: BTreeMap<String, usize>,
     /// The clients that were operators at a renewal.
@@ -75,7 +82,9 @@ impl LockedOutClients {
     /// Takes the `inventory` of the backup, with the states at the time of the backup.
     pub fn add_inventory(&mut self, inventory: &[CertificateInfo], now_ms: u64) {
         let mut newest: BTreeMap<&str, &CertificateInfo> = BTreeMap::new();
-        for it in inventory.iter().filter(|it| it.kind == "client" && it.token.is_none()) {
+        // A certificate without rights never renews, and is no credential of a principal.
+        let clients = inventory.iter().filter(|it| it.kind == "client" && !it.has_no_rights);
+        for it in clients.filter(|it| it.token.is_none()) {
             if it.is_in(CertificateState::Valid) {
                 let serial = parse_serial(&it.serial).filter(|_| it.not_after_ms >= now_ms);
                 self.valid_serials.entry(it.name.clone()).or_default().extend(serial);
@@ -99,19 +108,27 @@ impl LockedOutClients {
 
     /// Takes an audit entry that the restore undoes. The entries of a history come in order.
     pub fn add_entry(&mut self, entry: &Entry) {
+        let name = entry.resources.iter().find_map(|it| it.strip_prefix("principal/"));
+        let Some(name) = name.filter(|_| entry.outcome() == Outcome::Success) else { return };
         let is_enrolment = match AuditAction::of(entry) {
             Some(AuditAction::EnrolClient) => true,
             Some(AuditAction::RenewCertificate) => false,
+            // Its caller is another client, and it changes neither roles nor a mark.
+            Some(AuditAction::IssueCertificate) if parameter(entry, "Serial").is_some() => {
+                self.add(name, Lockout::Approved);
+                return;
+            }
             _ => return,
         };
-        let name = entry.resources.iter().find_map(|it| it.strip_prefix("principal/"));
-        let Some(name) = name.filter(|_| entry.outcome() == Outcome::Success) else { return };
         self.accounts.extend(caller_account(entry).map(|id| (name.to_owned(), id.to_owned())));
         if entry.roles.iter().any(|role| role == BuiltInRole::Operator.name()) {
             self.operators.insert(name.to_owned());
         }
         if is_enrolment && parameter(entry, REPLACES).is_some() {
             self.add(name, Lockout::Replaced);
+            if parameter(entry, REPLACED_PERSON).is_some() {
+                self.replaced_people.insert(name.to_owned(), parameter(entry, SUCCESSOR).is_some());
+            }
         } else if is_enrolment && parameter(entry, EXTENDS).is_some() {
             *self.further_machines.entry(name.to_owned()).or_default() += 1;
             if self.by_name.get(name) != Some(&Lockout::Replaced) {
@@ -158,7 +175,15 @@ impl LockedOutClients {
                 name,
                 format!("conclave certificate token {name} --machines {count}"),
             )
-        } else if self.operators.contains(name) {
+        } else if let Some(is_successor) = self.replaced_people.get(name) {
+            let successor = if *is_successor { " --successor" } else { "" };
+            self.in_account_of(
+                name,
+                format!(
+                    "conclave certificate token {name} --replace --person FINGERPRINT{successor}"
+                ),
+            )
+        } else if self.operators.contains(name) || self.by_name[name] == Lockout::Approved {
             format!("conclave pki issue client {name}")
         } else {
             self.in_account_of(
@@ -296,6 +321,44 @@ mod tests {
         ]);
         assert_eq!(clients.to_json(), expected);
         assert!(clients.to_text().contains(&format!("expires at {}", utc(9_000))));
+    }
+
+    #[test]
+    fn share_holders_and_colleagues_repeat_what_the_restore_undoes() {
+        let with = |action: &str, name: &str, parameters: &[&str]| {
+            let mut entry = issuance(action, name, "01", "02");
+            let pairs =
+                parameters.iter().map(|it| Pair { name: (*it).into(), value: "true".into() });
+            entry.parameters.extend(pairs);
+            entry
+        };
+        let mut clients = LockedOutClients::default();
+        let of_link =
+            CertificateInfo { has_no_rights: true, ..certificate("link", "valid", 4_000) };
+        clients.add_inventory(&[of_link], 5_000);
+        for entry in [
+            with("PrepareCertificate", "asked", &[ROLES, MARKED]),
+            with("IssueCertificate", "ada", &[ROLES, MARKED]),
+            with("IssueCertificate", "scraper", &[]),
+            with("EnrolClient", "ben", &[ROLES, REPLACES, REPLACED_PERSON]),
+            Entry { roles: vec!["operator".to_owned()], ..with("RenewCertificate", "ben", &[]) },
+            with("EnrolClient", "cy", &[ROLES, REPLACES, REPLACED_PERSON, SUCCESSOR]),
+            Entry { resources: vec!["node/n4".to_owned()], ..with("IssueCertificate", "n4", &[]) },
+        ] {
+            clients.add_entry(&entry);
+        }
+        let describe = |(name, cause): (&String, &Lockout)| {
+            format!("{}: {}", cause.name(), clients.command(name))
+        };
+        assert_eq!(
+            Vec::from_iter(clients.by_name.iter().map(describe)),
+            [
+                "approved: conclave pki issue client ada",
+                "replaced: conclave certificate token ben --replace --person FINGERPRINT",
+                "replaced: conclave certificate token cy --replace --person FINGERPRINT --successor",
+                "approved: conclave pki issue client scraper",
+            ]
+        );
     }
 
     #[test]

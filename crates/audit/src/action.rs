@@ -168,6 +168,8 @@ define_actions! {
     RenewCertificate: Authenticates;
     CreateEnrolmentToken: ChangesRights;
     EnrolClient: ChangesRights;
+    PrepareCertificate: Reads;
+    IssueCertificate: ChangesRights;
     CreateIssuingCa: ChangesRights;
     EnableIssuingCa: ChangesRights;
     RetireIssuingCa: ChangesRights;

@@ -47,6 +47,8 @@ pub const OPERATORS: &str = "Operators";
 pub const REVIVED_BY: &str = "RevivedBy";
 /// The numbers of the operator shares that have approved a procedure.
 pub const APPROVED_BY: &str = "approvedBy";
+/// The certificates of a node that its removal, or the admission of its successor, has revoked.
+pub const REVOKED_SERIALS: &str = "revokedSerials";
 /// The numbers of the genuine operator shares in a request.
 pub const SHARES: &str = "shares";
 /// The numbers of the operator shares that have opened a disk or a backup offline.
@@ -59,6 +61,10 @@ pub const TOKEN_CREATOR: &str = "TokenCreator";
 pub const TOKEN_APPROVERS: &str = "TokenApprovers";
 /// `true` if an enrolment token replaces the credentials of an existing principal.
 pub const REPLACES: &str = "Replaces";
+/// The marked person whose credentials an enrolment token replaces.
+pub const REPLACED_PERSON: &str = "ReplacedPerson";
+/// `true` if share holders have approved a certificate for a name without a principal.
+pub const NO_RIGHTS: &str = "NoRights";
 /// The lifetime of an enrolment token.
 pub const LIFETIME_SECONDS: &str = "LifetimeSeconds";
 /// `true` if the terms of an issuing CA require a second person for each enrolment.

@@ -41,7 +41,7 @@ pub(crate) struct Cli {
     /// Whether the process must forbid core dumps and tracing before it reads any input.
     #[arg(skip)]
     pub(crate) needs_hardening: bool,
-    /// Whether the command is one of [`WITH_ROOT_KEY`].
+    /// Whether the command is one of [`WITH_ROOT_KEY`], or `pki issue --from`.
     #[arg(skip)]
     pub(crate) holds_root_key: bool,
 }
@@ -70,7 +70,8 @@ impl Cli {
         let mut warnings = find_warnings(&command, &matches);
         warnings.extend(find_ignored_domain_variable());
         let needs_hardening = matches.subcommand_name().is_none_or(needs_hardening);
-        let holds_root_key = WITH_ROOT_KEY.contains(&path.as_str());
+        let holds_root_key = WITH_ROOT_KEY.contains(&path.as_str())
+            || matches!(&cli.command, Command::Pki(command) if command.opens_backup());
         Self { warnings, needs_hardening, holds_root_key, ..cli }
     }
 }
@@ -113,7 +114,7 @@ pub(crate) enum Command {
     Cluster(commands::cluster::ClusterCommand),
     /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
-    Pki(commands::pki::PkiCommand),
+    Pki(commands::issue::PkiCommand),
     /// List, revoke and renew certificates, and enrol new clients.
     #[command(subcommand)]
     Certificate(commands::certificate::CertificateCommand),
@@ -306,6 +307,8 @@ mod tests {
             ("backup create --to s3://bucket/a", ""),
             ("backup create --to s3:/bucket/a", "a directory on this machine"),
             ("pki issue node n --dir d --host 0.0.0.0", "no other machine can dial"),
+            ("pki issue client c --dir d --request-id a", "--request-id has no effect"),
+            ("pki issue client c --dir d --request r --approval a --request-id a", ""),
             ("node remove n", ""),
             ("node remove n --compromised --shares-out d --shares 2-of-3", ""),
             ("node remove n --shares 2-of-3", "--shares has no effect without --compromised"),

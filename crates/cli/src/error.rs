@@ -21,6 +21,8 @@ use conclave_server::recovery::RecoverError;
 use serde_json::json;
 use thiserror::Error;
 
+#[cfg(target_os = "linux")]
+use crate::expired_node::advise_recovery;
 use crate::output::{Format, printable, stderr};
 
 #[derive(Debug, Error)]
@@ -136,6 +138,10 @@ impl From<RecoverError> for CliError {
         match error {
             RecoverError::Backup(error) => error.into(),
             RecoverError::Plan(error) => error.into(),
+            RecoverError::Tls(error) => Self::NotDone(match error.expired_certificate() {
+                Some(expired) => format!("{error}\n{}", advise_recovery(expired)),
+                None => error.to_string(),
+            }),
             _ => Self::NotDone(error.to_string()),
         }
     }

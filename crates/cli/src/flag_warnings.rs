@@ -90,7 +90,13 @@ fn warn_of_ignored_flags(line: &CommandLine, warnings: &mut Vec<String>) {
             }
         }
     }
-    if line.has("request-id") && WITHOUT_REQUEST_ID.contains(&line.first_word()) {
+    let issues_in_cluster = line.command == "pki issue"
+        && (line.has("approval") || line.has("share-file"))
+        && !line.has("from");
+    if line.has("request-id")
+        && WITHOUT_REQUEST_ID.contains(&line.first_word())
+        && !issues_in_cluster
+    {
         warnings.push(format!("--request-id has no effect on `conclave {}`", line.command));
     }
     if line.has("request-id") && line.command == "re-encrypt" && line.has("lines") {

@@ -17,6 +17,8 @@ mod commands;
 #[cfg(target_os = "linux")]
 mod dev;
 mod error;
+#[cfg(target_os = "linux")]
+mod expired_node;
 mod files;
 mod flag_warnings;
 mod global;
@@ -122,7 +124,7 @@ async fn dispatch(app: &App, command: Command) -> Result<(), CliError> {
         Command::Agent(args) => agent::run(app, args).await,
         #[cfg(target_os = "linux")]
         Command::Cluster(command) => commands::cluster::run(app, &command).await,
-        Command::Pki(command) => commands::pki::run(app, command),
+        Command::Pki(command) => commands::issue::run(app, command).await,
         Command::Certificate(command) => commands::certificate::run(app, command).await,
         #[cfg(target_os = "linux")]
         Command::Hsm(command) => commands::hsm::run(app, command).await,

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_server::CheckedConfig;
+use conclave_server::{CheckedConfig, StartError};
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use serde_json::json;
 
-use crate::{app::App, error::CliError, output::printable};
+use crate::{app::App, error::CliError, expired_node::advise_start, output::printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct ServerArgs {
@@ -39,13 +39,12 @@ pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
         }
     }
     conclave_server::run(&args.config, env!("CONCLAVE_BUILD_COMMIT"))
-        .map_err(|error| CliError::Server(error.to_string()))
+        .map_err(|error| explain(&error))
 }
 
 fn check(app: &App, args: &ServerArgs) -> Result<(), CliError> {
     let checked = conclave_server::check_config(&args.config);
-    let CheckedConfig { node, warnings } =
-        checked.map_err(|error| CliError::Server(error.to_string()))?;
+    let CheckedConfig { node, warnings } = checked.map_err(|error| explain(&error))?;
     let lines: Vec<String> =
         warnings.iter().map(|(key, text)| printable(&format!("{key}: {text}"))).collect();
     if args.strict && !lines.is_empty() {
@@ -61,5 +60,16 @@ fn check(app: &App, args: &ServerArgs) -> Result<(), CliError> {
             "{} is a valid configuration for the node {node}{rest}",
             args.config.display()
         )
+    })
+}
+
+fn explain(error: &StartError) -> CliError {
+    let expired = match error {
+        StartError::NodeTls(error) => error.expired_certificate(),
+        _ => None,
+    };
+    CliError::Server(match expired {
+        Some(expired) => format!("{error}\n{}", advise_start(expired)),
+        None => error.to_string(),
     })
 }

@@ -15,6 +15,7 @@
 
 mod earlier_id;
 mod preference;
+mod previous_pair;
 mod readiness;
 
 use std::{
@@ -183,7 +184,7 @@ impl Client {
             only_open: false,
             on_failure: None,
             on_unsaved: None,
-            care: CertificateCare { absence: None, fallback: None },
+            care: CertificateCare::NONE,
         })
     }
 
@@ -377,6 +378,7 @@ impl Client {
             self.repetition,
             self.timeout,
         );
+        retries.ends_if_unrecorded = self.care.ends_if_unrecorded;
         if let Some(limit) = self.probe_timeout {
             let dialers = retries.order.iter().map(|node| &self.nodes.list[*node].dialer);
             let lookups: Vec<_> = dialers.map(|it| it.await_first_lookup(self.timeout)).collect();
@@ -456,6 +458,7 @@ impl Client {
             if let (Some(observer), Err(AttemptError::Retry(failed))) = (&self.on_failure, &result)
                 && self.repetition != Repetition::Never
                 && !failed.permanent
+                && !retries.is_reason_to_end(&failed.failure)
             {
                 let mut failure = failed.failure.clone();
                 if self.allow_sealed {

@@ -74,6 +74,8 @@ impl Client {
     pub fn without_fallback(&self) -> Self {
         let mut client = self.clone();
         client.care.fallback = None;
+        client.care.load_previous = None;
+        client.care.ends_if_unrecorded = false;
         client
     }
 

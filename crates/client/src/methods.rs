@@ -216,8 +216,12 @@ impl Client {
             let send = |_: &Endpoint, channel: AttemptChannel, message| {
                 channel.unary(path.clone(), message)
             };
-            match FOR_SEALED_NODES.contains(&method) && !self.only_open {
-                true => self.allow_sealed().call(kind, message, send).await,
+            match FOR_SEALED_NODES.contains(&method) {
+                true => {
+                    let client = if self.only_open { self.clone() } else { self.allow_sealed() };
+                    // Boxed to keep the future of each key operation small.
+                    Box::pin(client.call_with_either_pair(kind, message, send)).await
+                }
                 false => self.call(kind, message, send).await,
             }
         }

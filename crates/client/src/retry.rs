@@ -95,6 +95,8 @@ pub(crate) struct RetryState {
     /// call gives up.
     permanent_in_round: usize,
     repetition: Repetition,
+    /// Whether the caller has another certificate to try, if a node has no record of this one.
+    pub(crate) ends_if_unrecorded: bool,
     /// The last failure at each endpoint.
     failures: Vec<EndpointFailure>,
 }
@@ -123,6 +125,7 @@ impl RetryState {
             possibly_applied: false,
             permanent_in_round: 0,
             repetition,
+            ends_if_unrecorded: false,
             failures: Vec::new(),
         }
     }
@@ -276,10 +279,19 @@ impl RetryState {
         self.failures.push(failed.failure);
     }
 
+    /// Whether `failure` ends the call after the present round.
+    pub(crate) fn is_reason_to_end(&self, failure: &EndpointFailure) -> bool {
+        self.ends_if_unrecorded && failure.cause() == Some(RefusalCause::UnrecordedCertificate)
+    }
+
     /// Returns the delay before the next attempt, or `None` to give up.
     pub(crate) fn next_delay(&mut self) -> Option<Duration> {
         let latest = self.timeout - LAST_ATTEMPT_MIN.min(self.timeout / LAST_ATTEMPT_DIVISOR);
         if self.repetition == Repetition::Never || self.started.elapsed() >= latest {
+            return None;
+        }
+        let is_round_over = self.attempts.is_multiple_of(self.order.len());
+        if is_round_over && self.failures.iter().any(|failure| self.is_reason_to_end(failure)) {
             return None;
         }
         if self.repetition == Repetition::SameNode {
@@ -301,7 +313,7 @@ impl RetryState {
             return (left >= BACKOFF_MAX).then_some(self.backoff.min(left));
         }
         // Pause only between rounds.
-        if !self.attempts.is_multiple_of(self.order.len()) {
+        if !is_round_over {
             return Some(Duration::ZERO);
         }
         if std::mem::take(&mut self.permanent_in_round) == self.order.len() {
@@ -402,6 +414,7 @@ mod tests {
                 possibly_applied: false,
                 permanent_in_round: 0,
                 repetition: Repetition::Failover,
+                ends_if_unrecorded: false,
                 failures: Vec::new(),
             };
             retries.next_delay()

@@ -98,6 +98,7 @@ pub mod stored_keys {
 
 /// Workload identity: issuers of tokens, the trusts of roles, and temporary credentials.
 pub mod identity {
+    pub use crate::model::identity::certificate::{CertificateChange, CertificateHolder};
     pub use crate::model::identity::claim::ClaimName;
     pub use crate::model::identity::diagnosis::{HiddenCause, find_form_problem};
     pub use crate::model::identity::following::MissingKey;
@@ -121,6 +122,10 @@ pub mod identity {
 pub mod certificates {
     pub use crate::model::certificate_family::CertificateStatus;
     pub use crate::model::refusal::certificate::CertificateRefusal;
+    pub use crate::operations::certificates::{
+        CertificateWrites, issue_for_restore, record_recovered_node, revoke_node,
+        revokes_removed_nodes,
+    };
     pub use crate::operations::certificates::{
         MACHINES_MAX, certificate_status, comes_from_token, find_expiring_certificates,
         find_principal_refusal, read_certificates, read_issuing_ca,

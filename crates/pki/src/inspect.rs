@@ -1,10 +1,12 @@
 //! Human-readable certificate summaries for `conclave pki inspect`.
 
 use conclave_input::pem_text;
+use rcgen::PublicKeyData;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
 
 use crate::identity::{self, Identity, IdentityError, hosts, printable, sha256};
+use crate::issue::CertificateRequest;
 use crate::pem_content::PemContent;
 
 /// The unverified contents of a certificate.
@@ -47,6 +49,14 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
             summary(der).map_err(|source| InspectError::Certificate { number: index + 1, source })
         })
         .collect()
+}
+
+impl CertificateRequest {
+    /// The *fingerprint* of the key: the SHA-256 of its SubjectPublicKeyInfo, in lower-case
+    /// hexadecimal.
+    pub fn key_sha256(&self) -> String {
+        hex::encode(sha256(&self.0.subject_public_key_info()))
+    }
 }
 
 /// The next step after [`count_unread_certificates`] has found any.

@@ -226,10 +226,7 @@ impl CertificateAuthority {
         now: SystemTime,
         key: &impl PublicKeyData,
     ) -> Result<String, IssueError> {
-        if hosts.is_empty() || hosts.len() > HOSTS_MAX {
-            return Err(IssueError::HostCount(hosts.len()));
-        }
-        let hosts = hosts.iter().map(|host| host_name(host)).collect::<Result<Vec<_>, _>>()?;
+        let hosts = host_names(hosts)?;
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let mut params =
             self.params(IdentityKind::Node, name.as_ref(), hosts, usages, days, now)?;
@@ -476,6 +473,13 @@ pub(crate) fn new_key() -> Result<Zeroizing<KeyPair>, IssueError> {
 
 pub(crate) fn uri_name(uri: String) -> Result<SanType, IssueError> {
     uri.try_into().map(SanType::URI).map_err(IssueError::Certificate)
+}
+
+pub(crate) fn host_names(hosts: &[String]) -> Result<Vec<SanType>, IssueError> {
+    if hosts.is_empty() || hosts.len() > HOSTS_MAX {
+        return Err(IssueError::HostCount(hosts.len()));
+    }
+    hosts.iter().map(|host| host_name(host)).collect()
 }
 
 fn host_name(host: &str) -> Result<SanType, IssueError> {

@@ -87,6 +87,12 @@ impl Lineage {
     }
 }
 
+/// A serial that founds a family: it is positive, has no leading zero, and is too short for a renewal's.
+pub fn founding_serial(mut random: [u8; 16]) -> [u8; 16] {
+    random[0] = random[0] & 0x3f | 0x40;
+    random
+}
+
 /// Reads a serial as people and tools write it, and returns lower-case hexadecimal without leading
 /// zero bytes. `None` unless the number is positive and has at most 20 bytes.
 pub fn parse_serial(text: &str) -> Option<String> {

@@ -140,6 +140,8 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:RevokeCertificate",
     "conclave:RenewCertificate",
     "conclave:CreateEnrolmentToken",
+    "conclave:PrepareCertificate",
+    "conclave:IssueCertificate",
     "conclave:CreateIssuingCa",
     "conclave:EnableIssuingCa",
     "conclave:RetireIssuingCa",

@@ -125,6 +125,12 @@ define_features! {
     FileSeal: 26, "the seal file";
     /// The record of a backup names the data disk that holds it. An older node would drop that name.
     BackupDisks: 26, "the disk of a backup";
+    /// k operators approve a certificate. An older node would give rights to one that must have none.
+    ApprovedCertificates: 26, "a certificate that share holders approve";
+    /// A removal revokes the node's certificates. An older node would leave them valid.
+    RevokedNodes: 26, "the revocation of a removed node's certificates";
+    /// A token gives a marked person a new key. An older node would suspend it for good.
+    ReplacedPeople: 26, "a token for the new key of a person";
 }
 
 impl Feature {

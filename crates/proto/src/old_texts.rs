@@ -1,5 +1,5 @@
 //! The only code that decides by the wording of a message. Nodes up to version 0.4 send no causes,
-//! and their texts can no longer change.
+//! sealed nodes of 0.5 omit one, and their texts can no longer change.
 
 use crate::v1::{Finding, NodeStatus, SealedCause};
 use crate::{Exception, MemberRole, NodeState, RefusalCause};
@@ -82,6 +82,9 @@ impl RefusalCause {
             Exception::KeyUnavailable if has("recover admit-clients") => Self::ClientsHeld,
             Exception::Unspecified if has("recovered, and not opened yet") => Self::RecoveryPending,
             Exception::Unspecified if has("older audit entries") => Self::PartialHistory,
+            Exception::Unspecified if has("no record that the domain has issued") => {
+                Self::UnrecordedCertificate
+            }
             _ => return None,
         })
     }

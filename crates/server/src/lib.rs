@@ -126,7 +126,9 @@ use crate::settings_watch::watch_settings;
 use crate::tasks::{Tasks, log_panics};
 
 pub use config::{Config, ConfigError, LogFormat, Warnings};
-pub use config_check::{CheckedConfig, check_config, has_share_under_key_file};
+pub use config_check::{
+    CheckedConfig, check_config, has_share_under_key_file, has_usable_certificate,
+};
 pub use data_dir::error::DataDirError;
 pub use node::start_error::StartError;
 

@@ -234,6 +234,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     response.recovery_point = hosted.roster().or_omit().recovery_point().cloned();
     let roster = hosted.roster().or_omit();
     response.removed_nodes = roster.removed_names().to_vec();
+    response.lost_nodes = roster.lost_names();
     if let Some(epochs) = hosted.share_epochs().or_omit() {
         response.share_epoch = epochs.complete.number.0;
         response.share_threshold = epochs.complete.threshold.into();

@@ -7,6 +7,7 @@
 mod archive;
 mod description;
 mod host;
+mod lifetimes;
 mod node_config;
 mod review;
 mod setup_file;
@@ -21,11 +22,12 @@ pub use description::{
     Agent, Balancer, Client, DESCRIPTION_BYTES_MAX, Description, MONITOR, Node, Ports,
 };
 pub use host::Host;
+pub use lifetimes::DefaultLifetimes;
 pub use node_config::{
-    BackupLayout, backup_layout, differing_settings, node_config, read_domain_id, read_setting,
-    with_domain_id,
+    BackupLayout, backup_layout, differing_settings, differs_only_in_domain_id, node_config,
+    read_domain_id, read_setting, with_domain_id,
 };
-pub use review::{InitialValues, edited_keys, initial_values, review, review_edits};
+pub use review::{InitialValues, edited_keys, initial_values, keep_defaults, review, review_edits};
 pub use setup_file::{SETUP_BYTES_MAX, SetupFile};
 pub use ssh_target::SshTarget;
 pub use terms::{Issuer, IssuerKeys, Terms};

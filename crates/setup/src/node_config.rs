@@ -136,6 +136,15 @@ pub fn differing_settings(old: &str, new: &str) -> Result<Vec<String>, SetupErro
     Ok(differing_keys(&parse_toml(old)?, &parse_toml(new)?))
 }
 
+/// Whether `new` has another domain id than `old`, which has one too, and the same settings otherwise.
+pub fn differs_only_in_domain_id(old: &str, new: &str) -> bool {
+    let (Ok(Some(old_id)), Ok(Some(new_id))) = (read_domain_id(old), read_domain_id(new)) else {
+        return false;
+    };
+    let is_id = |name: &String| DOMAIN_ID_KEYS.contains(&name.as_str());
+    old_id != new_id && differing_settings(old, new).is_ok_and(|names| names.iter().all(is_id))
+}
+
 fn differing_keys(old: &Table, new: &Table) -> Vec<String> {
     let mut names = Vec::new();
     for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
@@ -171,5 +180,20 @@ fn insert_name(value: &mut Value, name: &str) {
         Value::Array(items) => items.iter_mut().for_each(|item| insert_name(item, name)),
         Value::Table(table) => table.iter_mut().for_each(|(_, item)| insert_name(item, name)),
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_domain_id_is_told_from_a_first_one_and_from_other_edits() {
+        let with_id = |digit: &str| format!("domain_id = '{}'\nzone = 'a'", digit.repeat(32));
+        let (old, new) = (with_id("1"), with_id("2"));
+        assert!(differs_only_in_domain_id(&old, &new));
+        assert!(!differs_only_in_domain_id(&old, &old));
+        assert!(!differs_only_in_domain_id("zone = 'a'", &new));
+        assert!(!differs_only_in_domain_id(&old, &new.replace("'a'", "'b'")));
     }
 }

@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 use toml::Value;
 
 use crate::description::Description;
+use crate::lifetimes::DefaultLifetimes;
 use crate::node_config::{BackupLayout, NAME_PLACEHOLDER, backup_layout};
 use crate::terms::{Issuer, IssuerKeys, Terms};
 use crate::tool_config::sigv4_port;
 
 /// The fields that only `operator init` reads, by name.
 pub type InitialValues = BTreeMap<String, String>;
+
+/// The initial value that stands for [`DefaultLifetimes::LONG`]. Version 0.5 has not written it.
+const LONG_LIFETIMES: &str = "long_lifetimes";
 
 /// Warnings about a description, each with the name of its field.
 pub fn review(description: &Description) -> Vec<String> {
@@ -112,6 +116,9 @@ pub fn initial_values(description: &Description) -> InitialValues {
 
 fn initial_terms(terms: &Terms) -> InitialValues {
     let mut values = InitialValues::new();
+    if terms.defaults() == DefaultLifetimes::LONG {
+        values.insert(LONG_LIFETIMES.to_owned(), true.to_string());
+    }
     if let Some(ca) = &terms.issuing_ca {
         let lifetimes = [ca.client_lifetime_seconds, ca.node_lifetime_seconds];
         values.insert(
@@ -142,9 +149,19 @@ fn initial_terms(terms: &Terms) -> InitialValues {
     values
 }
 
+/// Gives `description` the defaults that `operator init` had when it noted `initial`.
+pub fn keep_defaults(description: &mut Description, initial: &InitialValues) {
+    description.terms.set_defaults(match initial.contains_key(LONG_LIFETIMES) {
+        true => DefaultLifetimes::LONG,
+        false => DefaultLifetimes::SHORT,
+    });
+}
+
 /// The names of the values that differ from those of `operator init`.
 pub fn edited_keys(initial: &InitialValues, description: &Description) -> Vec<String> {
-    let current = initial_values(description);
+    let mut description = description.clone();
+    keep_defaults(&mut description, initial);
+    let current = initial_values(&description);
     let removed = initial.keys().filter(|key| !current.contains_key(*key));
     let edited = current.keys().filter(|key| initial.get(*key) != current.get(*key));
     edited.chain(removed).cloned().collect()
@@ -209,6 +226,52 @@ mod tests {
             let warnings = review(&edited(from, to));
             assert!(matches!(&warnings[..], [only] if only.contains(expected)), "{warnings:?}");
         }
+    }
+
+    fn with_ca(fields: &str) -> Description {
+        edited("backup.to", &format!("issuing_ca = {{ {fields} }}\nbackup.to"))
+    }
+
+    fn client_days(description: &Description) -> u32 {
+        description.terms.issuing_ca.as_ref().unwrap().client_lifetime_seconds / 86_400
+    }
+
+    #[test]
+    fn a_cluster_of_version_0_5_keeps_its_lifetimes_and_sees_no_edit() {
+        let initial: InitialValues = [
+            ("account", "123456789012"),
+            ("clients.app", "key-user"),
+            ("clients.bob", "auditor"),
+            ("domain_name", "eu"),
+            ("home", ""),
+            ("issuing_ca", "[2592000, 0] two-person [] []"),
+            ("operator", "alice"),
+            ("regions", ""),
+            ("shares", "2-of-3"),
+            ("survive", ""),
+        ]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into();
+        assert!(edited_keys(&initial, &with_ca("")).is_empty());
+        assert!(edited_keys(&initial, &with_ca("client_lifetime = '30d'")).is_empty());
+        assert_eq!(edited_keys(&initial, &with_ca("client_lifetime = '398d'")), ["issuing_ca"]);
+
+        // An unfinished `operator init` goes on with the same terms, and notes the same values.
+        let mut resumed = with_ca("");
+        keep_defaults(&mut resumed, &initial);
+        assert_eq!((client_days(&resumed), resumed.terms.defaults().issuing_ca_days), (30, 1_825));
+        assert_eq!(initial_values(&resumed), initial);
+    }
+
+    #[test]
+    fn a_new_cluster_gets_the_long_lifetimes() {
+        let new = with_ca("");
+        assert_eq!((client_days(&new), new.terms.defaults().issuing_ca_days), (398, 4_018));
+        let initial = initial_values(&new);
+        assert!(edited_keys(&initial, &with_ca("client_lifetime = '398d'")).is_empty());
+        let pinned = with_ca("client_lifetime = '30d'");
+        assert_eq!(edited_keys(&initial, &pinned), ["issuing_ca"]);
+        assert_eq!(edited_keys(&initial_values(&pinned), &new), ["issuing_ca"]);
     }
 
     #[test]

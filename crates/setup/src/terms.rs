@@ -7,13 +7,12 @@ use std::path::PathBuf;
 
 use conclave_input::time::{DAY_SECS, parse_duration};
 use conclave_kms::Request;
-use conclave_kms::access::{
-    CLIENT_LIFETIME_SECONDS_DEFAULT, EnrolmentRule, LIFETIME_SECONDS, PEOPLE_MAX, TokenKind,
-};
+use conclave_kms::access::{EnrolmentRule, LIFETIME_SECONDS, PEOPLE_MAX, TokenKind};
 use conclave_kms::identity::{IssuerTerms, TrustRule, TrustTerms};
 use conclave_proto::{seal, v1};
 use serde::Deserialize;
 
+use crate::lifetimes::DefaultLifetimes;
 use crate::text::{SetupError, refuse};
 
 /// The checked tables `issuing_ca`, `issuers` and `accounts`.
@@ -25,6 +24,9 @@ pub struct Terms {
     pub issuers: Vec<Issuer>,
     /// Sorted by name.
     pub accounts: Vec<v1::CreateAccountRequest>,
+    defaults: DefaultLifetimes,
+    /// Whether the description names the client lifetime.
+    has_client_lifetime: bool,
 }
 
 /// An issuer of OIDC tokens.
@@ -99,7 +101,13 @@ impl Terms {
         accounts: BTreeMap<String, RawAccount>,
         first: &FirstAccount<'_>,
     ) -> Result<Self, SetupError> {
-        let mut terms = Self { issuing_ca: None, issuers: Vec::new(), accounts: Vec::new() };
+        let mut terms = Self {
+            issuing_ca: None,
+            issuers: Vec::new(),
+            accounts: Vec::new(),
+            defaults: DefaultLifetimes::LONG,
+            has_client_lifetime: ca.as_ref().is_some_and(|raw| raw.client_lifetime.is_some()),
+        };
         let mut ids = BTreeSet::from([first.id.to_owned()]);
         for (name, RawAccount { id, operators, keys_max }) in accounts {
             let key = format!("accounts.{name}");
@@ -135,6 +143,18 @@ impl Terms {
             terms.issuers.push(raw.parse(name, &key)?);
         }
         Ok(terms)
+    }
+
+    /// The lifetimes that apply where the description names none.
+    pub fn defaults(&self) -> DefaultLifetimes {
+        self.defaults
+    }
+
+    pub(crate) fn set_defaults(&mut self, defaults: DefaultLifetimes) {
+        self.defaults = defaults;
+        if let (Some(ca), false) = (&mut self.issuing_ca, self.has_client_lifetime) {
+            ca.client_lifetime_seconds = defaults.client_seconds;
+        }
     }
 
     /// The first operators of all further accounts.
@@ -184,7 +204,7 @@ impl RawIssuingCa {
         Ok(seal::EnableIssuingCa {
             certificate_sha256: Vec::new(),
             client_lifetime_seconds: lifetime("issuing_ca.client_lifetime", self.client_lifetime)?
-                .unwrap_or(CLIENT_LIFETIME_SECONDS_DEFAULT),
+                .unwrap_or(DefaultLifetimes::LONG.client_seconds),
             node_lifetime_seconds: lifetime("issuing_ca.node_lifetime", self.node_lifetime)?
                 .unwrap_or(0),
             enrolment: rule.name().to_owned(),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::{
-    COMPROMISED, EFFECT, KEYS_URL, REPLACES, REPLICA_REGION, ROLES, SUCCESSOR, Step,
-    TOKEN_APPROVERS, TOKEN_CREATOR, TRUST_RULE, TWO_PERSON_ENROLMENT, parameter,
+    COMPROMISED, EFFECT, KEYS_URL, REPLACED_PERSON, REPLACES, REPLICA_REGION, ROLES, SUCCESSOR,
+    Step, TOKEN_APPROVERS, TOKEN_CREATOR, TRUST_RULE, TWO_PERSON_ENROLMENT, parameter,
 };
 use conclave_kms::identity::TrustRule;
 use conclave_proto::audit::{Entry, Outcome};
@@ -38,6 +38,8 @@ pub enum Concern {
     OwnRoles,
     TemporaryRole,
     Revocation,
+    ApprovedCertificate,
+    ReplacedPerson,
     ReplacedCredentials,
     MaterialOutside,
     KeyDeletion,
@@ -76,6 +78,12 @@ impl Concern {
             Self::OwnRoles => ("A principal has set its own roles", title::CHANGES),
             Self::TemporaryRole => ("A principal has taken a temporary role", title::CHANGES),
             Self::Revocation => ("A certificate was revoked", title::CHANGES),
+            Self::ApprovedCertificate => {
+                ("The share holders have given a principal a further certificate", title::CHANGES)
+            }
+            Self::ReplacedPerson => {
+                ("Two people have bound a colleague's name to a new key", title::CHANGES)
+            }
             Self::ReplacedCredentials => {
                 ("A token has replaced a principal's credentials", title::CHANGES)
             }
@@ -113,6 +121,7 @@ impl Concern {
             _ if parameter(entry, COMPROMISED) == Some("true") => Self::StolenNode,
             A::RecoverDomain if Step::of(entry) == Some(Step::Commit) => Self::Recovery,
             A::EnrolClient if parameter(entry, SUCCESSOR).is_some() => Self::Successor,
+            A::EnrolClient if replaces_person(entry) => Self::ReplacedPerson,
             A::EnrolClient if parameter(entry, REPLACES).is_some() => Self::ReplacedCredentials,
             // The repetition of an enrolment has no roles, and creates no principal.
             A::EnrolClient
@@ -120,6 +129,12 @@ impl Concern {
                     && parameter(entry, TOKEN_APPROVERS).is_none_or(str::is_empty) =>
             {
                 Self::OnePersonEnrolment
+            }
+            // Only a principal's certificate has roles, and a retry has no `Serial`.
+            A::IssueCertificate
+                if parameter(entry, ROLES).is_some() && parameter(entry, "Serial").is_some() =>
+            {
+                Self::ApprovedCertificate
             }
             A::EnableIssuingCa if parameter(entry, TWO_PERSON_ENROLMENT) != Some("true") => {
                 Self::OnePersonCa
@@ -192,6 +207,9 @@ impl Attention {
             if let Some(concern) = concern {
                 self.add(concern, describe_entry(index, entry));
             }
+            if concern == Some(Concern::Successor) && replaces_person(entry) {
+                self.add(Concern::ReplacedPerson, describe_entry(index, entry));
+            }
         } else if concern == Some(Concern::OnePersonCa) {
             self.earlier_ca = Some(describe_entry(index, entry));
         } else if entry.outcome() == Outcome::Success
@@ -228,6 +246,10 @@ impl Attention {
     }
 }
 
+fn replaces_person(entry: &Entry) -> bool {
+    parameter(entry, REPLACED_PERSON).is_some()
+}
+
 fn describe_entry(index: u64, entry: &Entry) -> String {
     let mut words = vec![entry.action.as_str()];
     words.extend(entry.resources.iter().map(|name| key_id(name)));
@@ -237,6 +259,9 @@ fn describe_entry(index: u64, entry: &Entry) -> String {
         }
     }
     // The caller of an enrolment is the new principal.
-    let person = parameter(entry, TOKEN_CREATOR).unwrap_or(&entry.principal);
-    format!("{} by {person} at {} (entry {index})", words.join(" "), utc(entry.time_ms))
+    words.extend(["by", parameter(entry, TOKEN_CREATOR).unwrap_or(&entry.principal)]);
+    if let Some(approvers) = parameter(entry, TOKEN_APPROVERS).filter(|_| replaces_person(entry)) {
+        words.extend(["and", approvers]);
+    }
+    format!("{} at {} (entry {index})", words.join(" "), utc(entry.time_ms))
 }

@@ -27,6 +27,7 @@ codes! {
     NoQuorum = "no-quorum",
     NotInitialized = "not-initialized",
     ReportUnproven = "report-unproven",
+    DomainIdOld = "domain-id-old",
     NodeDown = "node-down",
     NodeUnproven = "node-unproven",
     NodeSealed = "node-sealed",

@@ -9,6 +9,7 @@ mod aliases;
 mod choices;
 mod common;
 mod disaster_advice;
+mod domain_id;
 mod folder_check;
 mod history;
 mod month;

@@ -98,6 +98,50 @@ fn the_report_begins_with_the_principals_that_one_person_has_enrolled() {
 }
 
 #[test]
+fn the_report_names_both_people_who_have_replaced_a_colleague() {
+    let model = read_model(&TestDomain::default());
+    let replacement = [
+        ("Roles", "operator"),
+        ("Replaces", "true"),
+        ("ReplacedPerson", "cy"),
+        ("TokenApprovers", "ben"),
+    ];
+    let as_successor = [&replacement[..], &[("Successor", "true")]].concat();
+    for (parameters, expected) in [
+        (&replacement[..], vec![(Concern::ReplacedPerson, 1)]),
+        (&as_successor[..], vec![(Concern::Successor, 1), (Concern::ReplacedPerson, 1)]),
+    ] {
+        let inputs = Inputs::new(&model, &[enrolment("cy", parameters)]);
+        assert_eq!(inputs.concerns(), expected);
+        let findings = inputs.evidence().findings(&[]);
+        let finding = findings.iter().find(|it| it.kind == Concern::ReplacedPerson).unwrap();
+        let words = "principal/cy with the roles operator by olga and ben at";
+        assert!(finding.examples[0].contains(words), "{finding:?}");
+    }
+}
+
+#[test]
+fn a_certificate_from_the_share_holders_needs_attention_only_for_a_principal() {
+    let model = read_model(&TestDomain::default());
+    let issue = |owner: &str, pairs: &[(&str, &str)]| event(1, "IssueCertificate", &[owner], pairs);
+    let of_principal = [("Roles", "auditor"), ("Marked", "true"), ("Serial", "4a")];
+    let entries = [
+        event(1, "PrepareCertificate", &["principal/alice"], &of_principal[..2]),
+        issue("principal/alice", &of_principal),
+        issue("principal/alice", &[("Roles", "auditor"), ("RepeatedSerial", "4a")]),
+        denied(issue("principal/ben", &of_principal)),
+        issue("principal/scraper", &[("NoRights", "true"), ("Serial", "4b")]),
+        issue("node/n4", &[("Hosts", "n4.test"), ("Serial", "4c")]),
+    ];
+    let inputs = Inputs::new(&model, &entries);
+    assert_eq!(inputs.concerns(), [(Concern::ApprovedCertificate, 1)]);
+    let rows = inputs.rows("Every change of rights");
+    assert_eq!(rows.len(), 4);
+    assert_row(&rows, &["principal/alice", "IssueCertificate", "Roles=auditor", "Marked=true"]);
+    assert_row(&rows, &["principal/scraper", "NoRights=true"]);
+}
+
+#[test]
 fn a_ca_for_one_person_needs_attention_if_it_was_in_force_during_the_period() {
     let model = read_model(&TestDomain::default());
     let enable = |day, value| event(day, "EnableIssuingCa", &[], &[("TwoPersonEnrolment", value)]);

@@ -93,6 +93,9 @@ pub(crate) async fn examine(
         let history = app.wait("comparing", check_history(baseline, &client, &seen.status)).await;
         report.checks.push(("history", history.into_iter().collect()));
     }
+    // After the comparison, because a change with new operator shares has not failed.
+    let proven_id = app.domain().filter(|_| is_proven);
+    report.checks.extend(conclave_analysis::health::check_domain_id(&seen.status, proven_id));
     // After the comparison, because a change of the nodes changes no policy.
     let mut findings = seen.status.nodes.iter().flat_map(|node| &node.findings);
     if findings.any(|finding| finding.kind() == FindingKind::ServiceRestricted) {

@@ -20,6 +20,7 @@ pub(crate) mod grant;
 #[cfg(target_os = "linux")]
 pub(crate) mod hsm;
 pub(crate) mod identity;
+pub(crate) mod issue;
 pub(crate) mod key;
 pub(crate) mod link;
 #[cfg(target_os = "linux")]

@@ -70,6 +70,9 @@ pub(crate) enum MemberCommand {
         force: bool,
     },
     /// Remove a node. The other nodes refuse its connections and get shares of a new root key.
+    ///
+    /// If the cluster's first issuing CA has renewed nodes, and was enabled under version 0.6 or later,
+    /// the removal also revokes the certificates that the node has used.
     #[command(mut_args(require_compromised))]
     Remove {
         /// The name of the node.
@@ -222,9 +225,18 @@ async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError>
             let warning = has_goal_standby(&client).await.unwrap_or(force).then(|| format!(
                 "If {name} has missed its removal, its disk can still be promoted, and no fence would then stop the other nodes. Never promote it."
             ));
-            let json = json!({ "name": name.as_ref(), "warning": warning });
+            let revoked = &reply.value.revoked_serials;
+            let json =
+                json!({ "name": name.as_ref(), "warning": warning, "revoked_serials": revoked });
             app.show(&with_meta(json, &reply), |out| {
                 writeln!(out, "{name} is removed; stop it and wipe its data directory")?;
+                if !revoked.is_empty() {
+                    let serials = revoked.join(", ");
+                    writeln!(
+                        out,
+                        "Its certificates are revoked, so it needs a new one to return: {serials}"
+                    )?;
+                }
                 warning.iter().try_for_each(|warning| writeln!(out, "{warning}"))
             })
         }

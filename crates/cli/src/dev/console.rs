@@ -13,7 +13,7 @@ use super::layout::Layout;
 use super::shell::Environment;
 use crate::{error::CliError, output::stderr};
 
-/// Makes a backup, as the operators of a new cluster do. Otherwise the first screen would warn.
+/// Makes a backup, as the operators of a new cluster do. Otherwise the first screen would ask for one.
 pub(super) async fn back_up(layout: &Layout) -> Result<(), CliError> {
     let mut command = conclave(&layout.environment())?;
     command.args(["backup", "create", "--to"]).arg(layout.backup_dir());

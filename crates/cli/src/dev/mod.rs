@@ -51,7 +51,7 @@ pub(crate) struct DevArgs {
     #[command(flatten)]
     agent: DevAgentArgs,
     /// Serve the web console, print its link, and open the link on a desktop. Also makes a
-    /// backup, so that the cluster starts without a warning.
+    /// backup. A single node still warns `backup-on-data-disk`, because the backup shares its disk.
     #[arg(long)]
     console: bool,
     /// Leave the operator shares unproved, as `operator init` does. `doctor` then fails until you

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use conclave_platform::files::{
     create_new, create_unnamed, is_special, link_unnamed, sync_file, sync_name,
 };
-use conclave_platform::permissions::allow_all_readers;
+use conclave_platform::permissions::{allow_all_readers, copy_access};
 use conclave_platform::{Visibility, parent_dir};
 
 use crate::error::CliError;
@@ -59,6 +59,18 @@ impl AtomicFile {
     pub(crate) fn publish(self) -> Result<(), CliError> {
         if let (Some(file), Some(_)) = (&self.file, &self.temporary) {
             allow_all_readers(file.get_ref()).map_err(|source| write_failed(&self.path, source))?;
+        }
+        self.commit()
+    }
+
+    /// Commits the file with the owner and the mode of `model`. A device keeps its own.
+    pub(crate) fn commit_like(self, model: &Path) -> Result<(), CliError> {
+        if let (Some(file), Some(_)) = (&self.file, &self.temporary) {
+            copy_access(model, file.get_ref()).map_err(|source| CliError::File {
+                verb: "keep the owner and the mode of",
+                path: model.to_owned(),
+                source,
+            })?;
         }
         self.commit()
     }

@@ -1,15 +1,19 @@
 //! Lets every client go on after a restore or a promotion has lost the record of its certificate.
+//!
+//! Only an open node with a quorum can say that the record is lost, and so cause a renewal. For any
+//! other node, the client borrows the previous pair for one call, and its files stay as they are.
 
 use std::convert::Infallible;
 use std::io::Write;
+use std::sync::Once;
 use std::time::Duration;
 
 use conclave_client::Client;
-use conclave_pki::TlsFiles;
+use conclave_pki::{TlsFiles, TlsMaterial};
 use futures::FutureExt;
 
 use super::access::{read_files, read_usable};
-use super::load::{has_previous, load_previous, load_usable};
+use super::load::{UsablePair, has_previous, load_previous, load_usable};
 use super::reload::POLL_INTERVAL;
 use super::renew::{Issuers, Occasion, renew};
 use crate::output::stderr;
@@ -31,8 +35,27 @@ pub(crate) struct Fallback {
 impl Fallback {
     /// Returns `client` with this fallback.
     pub(crate) fn attach(self, client: &Client) -> Client {
+        let lender = self.clone();
+        let client = client.with_previous_pair(move || lender.clone().lend_previous().boxed());
         // In a task of its own, a renewal outlives a caller that gives up.
         client.with_fallback(move |client| tokio::spawn(self.clone().run(client)).map(drop).boxed())
+    }
+
+    /// `None` if there is no usable previous pair. The refused call then reports the failure.
+    async fn lend_previous(self) -> Option<TlsMaterial> {
+        static WARNED: Once = Once::new();
+        let previous = read_files(&self.files, load_ancestor).await.ok()??;
+        if !self.is_quiet {
+            let path = self.files.cert.display();
+            WARNED.call_once(|| {
+                // Blocking: not in a service, whose standard error is queued.
+                let _ = writeln!(
+                    stderr(),
+                    "warning: a node has no record of {path}; trying the previous pair"
+                );
+            });
+        }
+        Some(previous.tls)
     }
 
     async fn run(self, client: Client) {
@@ -66,6 +89,10 @@ pub(crate) async fn check_record_forever(client: &Client, files: &TlsFiles) -> I
         }
         tokio::time::sleep(check_pause(left_secs.unwrap_or(0))).await;
     }
+}
+
+fn load_ancestor(files: &TlsFiles) -> Option<UsablePair> {
+    load_previous(files, load_usable(files).ok()?.in_files())
 }
 
 /// How long both pairs stay valid. `None` if there is nothing to fall back on.

@@ -87,7 +87,7 @@ impl Renewal {
         } else if !replaced.is_from_issuing_ca() {
             warnings.push(
                 "the certificate now comes from the issuing CA, so a sealed or restored node may \
-                 not know it; an operator needs a certificate of the offline root too"
+                 not know it; keep KEY.previous, which commands then try"
                     .to_owned(),
             );
         }

@@ -1,12 +1,15 @@
 //! Tests of the retry loop against nodes with real TLS and scripted responses.
 
 use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::common::{Cluster, ScriptedResponse};
 use conclave_client::{ClientError, Endpoint, PLAINTEXT_BYTES_MAX};
 use conclave_proto::v1::{
     DescribeKeyRequest, DescribeKeyResponse, EnableKeyRequest, EnableKeyResponse, EncryptRequest,
+    StatusRequest, StatusResponse,
 };
 use tonic::Code;
 
@@ -184,6 +187,31 @@ async fn an_unanswered_attempt_does_not_prevent_the_fallback() {
         let received = received.lock();
         assert_eq!(received.len(), 3);
         assert_eq!(received[2].request_id, received[0].request_id);
+    }
+}
+
+/// The node answers from its second request on, or only after it has refused both pairs.
+#[tokio::test]
+async fn a_sealed_node_gets_the_previous_pair_at_once_and_never_starts_the_fallback() {
+    let cluster = Cluster::new("c1");
+    for refusals in [1, 3] {
+        let response = move |number| match number < refusals {
+            true => ScriptedResponse::UnrecordedWhileSealed,
+            false => ScriptedResponse::of(&StatusResponse::default()),
+        };
+        let (endpoint, received) = cluster.node(response).await;
+        let previous = cluster.config(&cluster, &[], 0).tls;
+        let loads = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&loads);
+        let client = cluster
+            .client(&[&endpoint], 30_000)
+            .with_fallback(|_| panic!("a sealed node proves nothing"))
+            .with_previous_pair(move || {
+                counted.fetch_add(1, Ordering::Relaxed);
+                Box::pin(std::future::ready(Some(previous.clone())))
+            });
+        client.status(StatusRequest { local_only: true }).await.unwrap();
+        assert_eq!((loads.load(Ordering::Relaxed), received.lock().len()), (1, refusals + 1));
     }
 }
 

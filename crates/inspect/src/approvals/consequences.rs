@@ -2,8 +2,8 @@
 
 use conclave_analysis::text::utc;
 use conclave_audit::parameters::{
-    DEPARTURES_SHA256, EXTENDS, MACHINES, PERSON_KEY, PLAN_SHA256, REPLACES, SUCCESSOR,
-    TRUSTS_SHA256,
+    DEPARTURES_SHA256, EXTENDS, MACHINES, PERSON_KEY, PLAN_SHA256, REPLACED_PERSON, REPLACES,
+    SUCCESSOR, TRUSTS_SHA256,
 };
 use conclave_kms::Action;
 use conclave_proto::v1::NameUse;
@@ -40,6 +40,7 @@ impl OpenRequest {
             return lines;
         }
         let requester = &self.statement.requester;
+        let colleague = self.parameter(REPLACED_PERSON).unwrap_or_default();
         lines.push(match self.parameter(REPLACES).is_some() {
             _ if self.parameter(PLAN_SHA256).is_some() => format!(
                 "{requester} can run each step of the plan once. Whoever controls a step's subject gets all rights of its role. A final * stands for any rest."
@@ -47,8 +48,14 @@ impl OpenRequest {
             _ if !self.is_for_token() => format!(
                 "Whoever controls a subject in {TRUSTS_SHA256} gets all rights of this role. A final * stands for any rest."
             ),
+            true if self.is_for_person() => format!(
+                "The name of the person {colleague} goes to a NEW KEY, with the mark, the roles and the grants, and all present credentials of {colleague} end. Get the fingerprint from {colleague}, never from {requester}, and approve at the command line with --fingerprint."
+            ),
             false if self.is_for_person() => format!(
                 "The holder of the key {PERSON_KEY} becomes a marked person. Ask that person for the fingerprint yourself, and approve at the command line with --fingerprint."
+            ),
+            true if self.is_for_person() => format!(
+                "The holder of the key {PERSON_KEY} becomes this EXISTING marked person, whose other certificates and access keys end. Ask that person for the fingerprint yourself, and approve at the command line with --fingerprint."
             ),
             false if self.parameter(EXTENDS).is_some() => format!(
                 "{requester} gets the token, and so can act as this EXISTING principal, whose other credentials stay."

@@ -4,7 +4,9 @@ mod consequences;
 
 use conclave_analysis::Pair;
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
-use conclave_audit::parameters::{DEPARTURES_SHA256, PERSON_KEY, PLAN_SHA256, TRUSTS_SHA256};
+use conclave_audit::parameters::{
+    DEPARTURES_SHA256, PERSON_KEY, PLAN_SHA256, REPLACED_PERSON, TRUSTS_SHA256,
+};
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_kms::Action;
@@ -197,10 +199,14 @@ impl OpenRequest {
     pub fn to_row(&self) -> [String; 6] {
         let ApprovalStatement { requester, action, expires_ms, .. } = &self.statement;
         let resources = or_dash(&self.distinct_resources().join(", "));
+        let action = match self.parameter(REPLACED_PERSON) {
+            Some(name) => format!("{action} (a new key for {name})"),
+            None => action.clone(),
+        };
         [
             self.info.id.clone(),
             requester.clone(),
-            action.clone(),
+            action,
             resources,
             self.progress(),
             utc(*expires_ms),

@@ -78,9 +78,12 @@ impl CertificateFamily {
         }
     }
 
-    /// Whether the family began with an enrolment token. Any other family keeps the certificate that
-    /// it began with, which another CA has signed.
+    /// Whether the family began with an enrolment token. Any other family says that share holders have
+    /// approved it, or keeps the certificate that it began with, which another CA has signed.
     pub(crate) fn began_with_token(&self) -> bool {
+        if self.0.is_approved {
+            return false;
+        }
         let is_origin = |it: &FamilyMember| it.tbs_sha256.is_empty() && it.revoked_ms == 0;
         let is_live = |it: &FamilyMember| it.revoked_ms == 0;
         self.members().iter().any(|it| it.is_token)
@@ -184,7 +187,24 @@ impl CertificateFamily {
                 ..Default::default()
             });
         }
-        self.push_issued(issued, parent.map(Identity::serial));
+        self.push_issued(issued, parent.map(Identity::serial), parent.is_none());
+    }
+
+    /// Records a certificate of the issuing CA that has no parent, and is no token.
+    pub(crate) fn add_first(&mut self, issued: &Identity) {
+        self.push_issued(issued, None, false);
+    }
+
+    /// Records a certificate whose issuance a recovery has lost. It does not name its parent, so it
+    /// descends from the newest member of an earlier generation, or else from `origin`.
+    pub(crate) fn add_lost(&mut self, issued: &Identity, origin: &Identity) {
+        let lineage = issued.lineage();
+        let precedes = |it: &&FamilyMember| lineage.of_relative(&it.serial).may_precede(lineage);
+        let parent = self.members().iter().rfind(precedes).map(|it| it.serial.clone());
+        match parent {
+            None if origin.lineage().may_precede(lineage) => self.add(issued, Some(origin)),
+            parent => self.push_issued(issued, parent.as_deref(), false),
+        }
     }
 
     /// Records the enrolment of a machine, whose token is in another family. A repetition descends
@@ -192,17 +212,17 @@ impl CertificateFamily {
     pub(crate) fn add_machine(&mut self, issued: &Identity, token: &Identity) {
         let parent =
             self.members().last().map_or(token.serial(), |newest| &newest.serial).to_owned();
-        self.push_issued(issued, Some(&parent));
+        self.push_issued(issued, Some(&parent), false);
     }
 
-    fn push_issued(&mut self, issued: &Identity, parent: Option<&str>) {
+    fn push_issued(&mut self, issued: &Identity, parent: Option<&str>, is_token: bool) {
         self.0.members.push(FamilyMember {
             serial: issued.serial().to_owned(),
             parent: parent.unwrap_or_default().to_owned(),
             tbs_sha256: issued.tbs_sha256().to_vec(),
             not_after_ms: end_ms(issued),
             revoked_ms: 0,
-            is_token: parent.is_none(),
+            is_token,
         });
     }
 

@@ -17,7 +17,7 @@ pub(crate) enum Right {
     /// The permanent and the temporary roles of a principal.
     Roles,
     Mark,
-    /// The tokens, the access keys and the second factor of a principal.
+    /// The certificates of a principal or a node, and a principal's access keys and second factor.
     Credentials,
     /// Of a key or a principal. Policies can test them.
     Tags,
@@ -43,7 +43,9 @@ impl Right {
             A::RequestTrustPlan => &[Self::Trusts, Self::Policies],
             A::SetPrincipalRoles | A::RequestRole => &[Self::Roles],
             A::SetPrincipalMark => &[Self::Mark],
-            A::CreateEnrolmentToken | A::CreateAccessKey | A::EnrollMfa => &[Self::Credentials],
+            A::CreateEnrolmentToken | A::IssueCertificate | A::CreateAccessKey | A::EnrollMfa => {
+                &[Self::Credentials]
+            }
             // A Deny can test a tag or an alias, so its loss can give a right too.
             A::SetPrincipalTags | A::TagResource | A::UntagResource => &[Self::Tags],
             A::CreateAlias | A::UpdateAlias | A::DeleteAlias => &[Self::Aliases],
@@ -92,6 +94,10 @@ impl Right {
             Self::Grants => "grants",
             Self::Use => "use",
         };
+        // A node has no ARN.
+        if self == Self::Credentials && resource.starts_with("node/") {
+            return Some(format!("{kind} {resource}"));
+        }
         let [_, _, _, _, account, name] = resource.splitn(6, ':').collect::<Vec<_>>()[..] else {
             return None;
         };
@@ -105,8 +111,13 @@ impl Right {
 }
 
 /// The record after a further removal by `principal`.
-pub(crate) fn add_removal(old: &record::Removals, principal: &str) -> record::Removals {
+pub(crate) fn add_removal(
+    old: &record::Removals,
+    principal: &str,
+    now_ms: u64,
+) -> record::Removals {
     record::Removals {
+        last_ms: old.last_ms.max(now_ms),
         count: old.count + 1,
         last_remover: principal.to_owned(),
         count_before_remover: count_of_others(old, principal),
@@ -156,7 +167,7 @@ mod tests {
             for place in 0..6 {
                 let remover = ["ada", "ben", "cy"][(removers / 3_u32.pow(place) % 3) as usize];
                 let before = count_of_others(&removals, "ada");
-                removals = add_removal(&removals, remover);
+                removals = add_removal(&removals, remover, 0);
                 let after = count_of_others(&removals, "ada");
                 assert!(if remover == "ada" { after == before } else { after > before });
             }
@@ -171,6 +182,7 @@ mod tests {
             (Right::Trusts, "arn:aws:iam::1:role/web", Some("trusts 1 role/web")),
             (Right::Aliases, "arn:aws:kms:eu:1:alias/key/k", None),
             (Right::Credentials, "*", None),
+            (Right::Credentials, "node/n1", Some("credentials node/n1")),
             (Right::Accounts, "*", Some("accounts")),
         ] {
             assert_eq!(right.name_on(resource).as_deref(), name);

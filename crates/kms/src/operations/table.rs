@@ -155,6 +155,10 @@ macro_rules! operation_table {
             /// The token authorizes the action, without a policy.
             conclave EnrolClient: read(certificates::EnrolClient::parse),
                 scope Account, roles [], costly, since Certificates;
+            conclave PrepareCertificate: read(certificates::PrepareCertificate::parse),
+                scope Domain, roles [Operator], costly, since ApprovedCertificates;
+            conclave IssueCertificate: read(certificates::IssueCertificate::parse),
+                scope Domain, roles [Operator], costly, since ApprovedCertificates;
             conclave CreateIssuingCa: read(certificates::CreateIssuingCa::parse),
                 scope Domain, roles [Operator], costly, since Certificates;
             conclave EnableIssuingCa: write(certificates::EnableIssuingCa::parse),

@@ -210,6 +210,7 @@ fn no_mutation_is_read_only_and_every_use_of_a_key_is() {
         "CreateEnrolmentToken",
         "CreateIssuingCa",
         "EnrolClient",
+        "IssueCertificate",
         "RenewCertificate",
         "RequestTrustPlan",
         "RevokeCertificate",

@@ -4,6 +4,7 @@ use conclave_kms::access::Settings;
 use conclave_kms::{AdminAction, AdminStep, ReadAudit, Request};
 use conclave_proto::v1;
 
+use crate::certificates::orders::{client_order, node_order};
 use crate::common::certificates::{new_request, sign_ca};
 use crate::common::{create_alias, decrypt, encrypt, tags, update_alias};
 use crate::stored_keys::fixtures as stored_keys;
@@ -257,6 +258,8 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::RenewCertificateRequest { request_pem: new_request(), keeps_previous: false },
         v1::CreateEnrolmentTokenRequest { name: name(), ..Default::default() },
         v1::EnrolClientRequest { request_pem: new_request() },
+        v1::PrepareCertificateRequest { order: Some(node_order("n4")) },
+        v1::IssueCertificateRequest { order: Some(client_order(&name())), approvals: Vec::new() },
         v1::CreateIssuingCaRequest {},
         v1::EnableIssuingCaRequest {
             chain_pem: sign_ca(&new_request(), false),

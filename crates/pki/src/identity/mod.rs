@@ -151,6 +151,14 @@ impl Identity {
         self.region.as_ref()
     }
 
+    /// The DNS names and IP addresses in the certificate, for messages.
+    pub fn hosts(&self) -> Vec<String> {
+        let der = CertificateDer::from(&self.certificate[..]);
+        parse(&der)
+            .and_then(|parsed| hosts(&parsed))
+            .expect("the identity was read from these names")
+    }
+
     /// The certificate's serial number in lower-case hexadecimal, without leading zero bytes.
     pub fn serial(&self) -> &str {
         &self.serial

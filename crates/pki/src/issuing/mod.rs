@@ -4,6 +4,9 @@
 //! certificate is the subject of its CA, and the CA may sign no further CA. So every node knows a
 //! certificate of such a CA by the certificate alone, and can demand a record of the issuance.
 
+mod error;
+mod subject;
+
 use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use conclave_input::pem_text;
@@ -13,10 +16,11 @@ use rcgen::{
     PublicKeyData, SanType,
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
-use thiserror::Error;
 use x509_parser::{asn1_rs::Tag, certificate::X509Certificate};
 use zeroize::Zeroizing;
 
+pub use self::error::IssuingError;
+pub use self::subject::Subject;
 use crate::{
     identity::{self, ISSUING_CA_UNIT, Identity, IdentityKind},
     issue::{self, BACKDATED_SECS, CertificateRequest, IssueError, PrivateKeyPem, Validity},
@@ -27,44 +31,6 @@ use crate::{
 pub const REQUEST_BYTES_MAX: usize = 8 << 10;
 /// The size limit of the chain of an issuing CA, in bytes of PEM.
 pub const CHAIN_BYTES_MAX: usize = 16 << 10;
-
-/// Why the issuing CA refuses its input.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[expect(missing_docs, reason = "the messages explain the variants and fields")]
-pub enum IssuingError {
-    #[error(
-        "the certificate request is not a signed PKCS #10 request in PEM of at most 8 KiB; create \
-         one with `conclave pki request`"
-    )]
-    Request,
-    #[error("the request asks for {asked}, which the present certificate does not have")]
-    OtherName { asked: String },
-    #[error("the request has the key of the present certificate; generate a new key")]
-    SameKey,
-    #[error("the chain of the CA is not 1 to 4 certificates in PEM of at most 16 KiB")]
-    Chain,
-    #[error(
-        "the chain is in the wrong order: move the certificate of the issuing CA to the top, and \
-         let the CAs above it follow"
-    )]
-    Order,
-    #[error("the certificate of the issuing CA {0}; `conclave pki sign-ca` makes a fitting one")]
-    Unfit(&'static str),
-    #[error("the certificate cannot be made: {0}")]
-    Signing(String),
-}
-
-impl From<IssueError> for IssuingError {
-    fn from(error: IssueError) -> Self {
-        Self::Signing(error.to_string())
-    }
-}
-
-impl From<rcgen::Error> for IssuingError {
-    fn from(error: rcgen::Error) -> Self {
-        Self::Signing(error.to_string())
-    }
-}
 
 /// The private key of an issuing CA or of an enrolment token.
 pub struct IssuingKey(Zeroizing<KeyPair>);
@@ -291,6 +257,25 @@ impl IssuingCa {
         request.check_against(present, &params.subject_alt_names)?;
         if request.public_key() == parsed.public_key().raw {
             return Err(IssuingError::SameKey);
+        }
+        self.sign(&params, &request.0.public_key)
+    }
+
+    /// Certifies the key of `request` for `subject`. The names in the request do not count.
+    pub fn issue_first(
+        &self,
+        cluster: &ClusterName,
+        subject: &Subject,
+        request: &RenewalRequest,
+        terms: Terms<'_>,
+    ) -> Result<Issued, IssuingError> {
+        let mut params = self.params(cluster, subject.kind(), subject.name(), terms)?;
+        if subject.kind() == IdentityKind::Node {
+            params.subject_alt_names.extend(issue::host_names(subject.hosts())?);
+            params.extended_key_usages.insert(0, ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        if let Some(region) = subject.region() {
+            params.distinguished_name.push(DnType::StateOrProvinceName, region.as_ref());
         }
         self.sign(&params, &request.0.public_key)
     }

@@ -5,6 +5,7 @@
 mod common;
 mod company_ca;
 mod expiry;
+mod first_certificate;
 mod foreign_server;
 mod handshake;
 mod issue;

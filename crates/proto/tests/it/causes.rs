@@ -20,6 +20,13 @@ fn a_text_of_an_older_node_counts_only_under_its_own_exception() {
 }
 
 #[test]
+fn a_sealed_node_of_version_0_5_names_an_unrecorded_certificate_only_in_its_text() {
+    let text = "this node has no record that the domain has issued the certificate 4f; after a";
+    let cause = RefusalCause::of(None, "KMSInternalException", text);
+    assert_eq!(cause, Some(RefusalCause::UnrecordedCertificate));
+}
+
+#[test]
 fn every_exception_is_found_by_its_name() {
     for exception in (0..100).filter_map(|number: i32| Exception::try_from(number).ok()) {
         assert_eq!(Exception::parse(exception.name()), Some(exception));

@@ -115,6 +115,14 @@ impl Roster {
         &self.0.former
     }
 
+    /// Those of [`Self::removed_names`] that a recovery or an unfinished replacement has dropped,
+    /// and that no operator has removed since.
+    pub fn lost_names(&self) -> Vec<String> {
+        let former = self.0.former_members.iter();
+        let lost = former.filter(|it| it.lost_since_ms == Some(it.approvals_since_ms));
+        lost.map(|it| it.name.clone()).filter(|name| self.0.former.contains(name)).collect()
+    }
+
     /// Whether a removed node had this enrolment key.
     pub fn has_removed_key(&self, enrolment_key: &[u8]) -> bool {
         self.0.former_keys.iter().any(|key| key == enrolment_key)
@@ -240,13 +248,16 @@ impl Roster {
     }
 
     /// Keeps the name and the enrolment key of a removed node. Approvals for the name count only
-    /// from `since_ms` on. `known_epoch` is the number of the newest root key that the node may
-    /// know, or 0 if the same transaction replaces the root key.
+    /// from `since_ms` on, which is 0 unless an operator removes the node. `known_epoch` is the
+    /// number of the newest root key that the node may know, or 0 if the same transaction replaces
+    /// the root key.
     pub fn add_former(&mut self, leaving: Member, since_ms: u64, known_epoch: u64) {
         let Member { name, added_ms, enrolment_key, .. } = leaving;
         let approvals_since_ms = self.approvals_since_ms(&name).max(added_ms).max(since_ms);
         self.0.former_members.retain(|former| former.name != name);
-        let former = FormerMember { name: name.clone(), approvals_since_ms, known_epoch };
+        let lost_since_ms = (since_ms == 0).then_some(approvals_since_ms);
+        let former =
+            FormerMember { name: name.clone(), approvals_since_ms, known_epoch, lost_since_ms };
         push_former(&mut self.0.former_members, former);
         push_former(&mut self.0.former, name);
         self.retire_key(enrolment_key);
@@ -261,6 +272,7 @@ impl Roster {
     pub fn end_approvals(&mut self, name: &str, now_ms: u64) {
         for former in self.0.former_members.iter_mut().filter(|former| former.name == name) {
             former.approvals_since_ms = former.approvals_since_ms.max(now_ms);
+            former.lost_since_ms = None;
         }
     }
 

@@ -183,6 +183,28 @@ fn a_silent_voter_is_asked_for_a_month_unless_it_returns_or_the_domain_is_recove
 }
 
 #[test]
+fn a_node_counts_as_lost_until_it_returns_or_an_operator_removes_it() {
+    let mut roster = Roster::from((1..=6).map(member).collect::<Vec<_>>());
+    roster.remove_voter("node-2", DAY_MS);
+    // The first step of a replacement.
+    roster.remove_voter("node-3", 0);
+    assert_eq!(roster.lost_names(), ["node-3"]);
+    let mut roster = roster.recovered(member(1), Vec::new());
+    assert_eq!(roster.lost_names(), ["node-3", "node-4", "node-5", "node-6"]);
+
+    roster.add_voters(vec![member(3), member(4)]);
+    roster.remove_voter("node-4", 2 * DAY_MS);
+    roster.end_approvals("node-5", 2 * DAY_MS);
+    assert_eq!(roster.lost_names(), ["node-6"]);
+
+    // Version 0.5 raises the time, and keeps the field that it does not know.
+    let WriteOp::Put { blob, .. } = roster.to_write().op else { panic!("no put") };
+    let mut members = Members::decode(&blob[..]).unwrap();
+    members.former_members.iter_mut().for_each(|it| it.approvals_since_ms = 3 * DAY_MS);
+    assert!(Roster::parse(&members.encode_to_vec()).unwrap().lost_names().is_empty());
+}
+
+#[test]
 fn the_record_stays_within_its_limit_after_many_removals_and_recoveries() {
     let longest = |number: u64| Member {
         raft_id: u64::MAX - number,

@@ -19,8 +19,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, outcome_unknown, precondition, unavailable};
-use conclave_audit::parameters::Step;
+use conclave_audit::parameters::{REVOKED_SERIALS, Step};
 use conclave_crypto::{Key, SystemEntropy};
+use conclave_kms::certificates::CertificateWrites;
 use conclave_proto::Feature;
 use conclave_proto::record::ShareCounter;
 use conclave_seal::Roster;
@@ -76,6 +77,8 @@ pub(crate) struct DealingChange {
     /// Set for the removal of a stolen node. Only processes that an operator has authenticated get
     /// a share. A member without an acknowledgement gets no second delivery, and must be replaced.
     pub(crate) theft: Option<TheftDealing>,
+    /// The certificates of a leaving node.
+    pub(crate) revoked: CertificateWrites,
     /// Whether the commit completes the procedure.
     pub(crate) is_last_step: bool,
 }
@@ -105,6 +108,7 @@ impl DealingChange {
             must_store: Vec::new(),
             operators: None,
             theft: None,
+            revoked: CertificateWrites::default(),
             is_last_step: false,
         }
     }
@@ -246,6 +250,8 @@ impl AdminProcedure<'_> {
             ("threshold", dealt.epoch.threshold.to_string()),
             ("missing", missing.to_string()),
         ];
+        parameters.extend(change.revoked.to_parameter(REVOKED_SERIALS));
+        writes.extend_from_slice(&change.revoked.writes);
         let revision = if change.changes_voters {
             // The resources are the members that stay, and a replacement has the action AddNodes.
             let present = self.roster()?;

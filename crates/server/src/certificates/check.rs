@@ -38,7 +38,9 @@ pub(crate) async fn require_good(
         status = local_status(node, &connection.identity)?;
     }
     match judge(node, connection, listener, status) {
-        Err(error) if !is_final => Err(unavailable(error.message)),
+        Err(error) if !is_final => {
+            Err(RequestError { cause: error.cause, ..unavailable(error.message) })
+        }
         judged => judged,
     }
 }

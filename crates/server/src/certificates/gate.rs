@@ -26,16 +26,17 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks the caller's certificate, and notes its use.
 ///
-/// A node of a linked domain may call with a certificate of its own domain's issuing CA, which has
-/// no record here. The service for links requires a proof of that domain's identity key.
+/// Two kinds of calls need no record. A node of a linked domain may have a certificate of its own
+/// domain's issuing CA, and proves that domain's identity key instead. And the status of an empty node
+/// is for the operators of the domain that it is to join, whose records it lacks.
 pub(crate) async fn admit_call(
     node: &Node,
     connection: &Connection,
-    is_link: bool,
+    needs_record: bool,
 ) -> Result<(), RequestError> {
-    match is_link {
-        true => require_unrevoked(node, connection, LISTENER)?,
-        false => require_good(node, connection, LISTENER).await?,
+    match needs_record {
+        true => require_good(node, connection, LISTENER).await?,
+        false => require_unrevoked(node, connection, LISTENER)?,
     }
     // The names of another domain's nodes would mix with the names of this domain's nodes.
     if connection.identity.principal().is_some() {

@@ -14,7 +14,7 @@ mod storage;
 use std::path::Path;
 
 use conclave_hsm::PinSource;
-use conclave_pki::{ServerCertificate, TlsMaterial};
+use conclave_pki::{ServerCertificate, TlsFiles, TlsMaterial};
 use conclave_transport::Certificates;
 
 use crate::config::{Config, ConfigError, Warnings};
@@ -31,6 +31,11 @@ pub struct CheckedConfig {
     pub node: String,
     /// Settings that do something else than they seem to, or that may stop a start or a job.
     pub warnings: Warnings,
+}
+
+/// Whether a node could start with the certificate in `tls`, or with one that it has renewed from it.
+pub fn has_usable_certificate(tls: &TlsFiles, data_dir: &Path) -> bool {
+    renewed_tls::load_certificates(tls, data_dir).is_ok()
 }
 
 /// Checks a configuration and the files that the configuration names.

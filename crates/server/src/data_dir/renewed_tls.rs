@@ -7,11 +7,12 @@ use std::path::Path;
 
 use conclave_pki::{Identity, TlsFiles, TlsPem, read_private};
 use conclave_transport::{Certificates, NodeTlsError};
+use zeroize::Zeroizing;
 
 use crate::data_dir::error::DataDirError;
 use crate::data_dir::files::{remove_if_present, sync_dir, write_atomically};
 
-const NAME: &str = "renewed-tls.pem";
+pub(super) const NAME: &str = "renewed-tls.pem";
 
 /// Loads the configured certificate, or its renewed successor.
 pub(crate) fn load_certificates(
@@ -30,6 +31,20 @@ pub(crate) fn put(data_dir: &Path, contents: &[u8], parent: &Identity) -> Result
         write_atomically(&Certificates::previous_file(&path), &previous)?;
     }
     write_atomically(&path, contents)
+}
+
+/// The renewed certificate that a node would use with the data directory `old`, and the contents of its
+/// file. `None` if there is no usable one.
+pub(crate) fn read_usable(
+    configured: &TlsFiles,
+    old: &Path,
+) -> Option<(Certificates, Zeroizing<Vec<u8>>)> {
+    let certificates = load_certificates(configured, old).ok()?;
+    let active = certificates.active();
+    let renewed = old.join(NAME);
+    let mut files = [Certificates::previous_file(&renewed), renewed].into_iter();
+    let file = files.find(|file| identity_in(file).as_ref() == Some(active.material.identity()))?;
+    Some((certificates, read_private(&file).ok()?))
 }
 
 /// The unverified certificate in the previous file.

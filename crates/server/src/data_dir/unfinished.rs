@@ -20,7 +20,7 @@ use crate::data_dir::error::{DataDirError, io_at};
 use crate::data_dir::files::{
     FORMAT, create_private_dir, exists, remove_tree, sync_dir, write_atomically,
 };
-use crate::data_dir::{DataDir, scan_domains};
+use crate::data_dir::{DataDir, renewed_tls, scan_domains};
 
 const UNFINISHED: &str = "recovering";
 const DOMAINS: &str = "domains";
@@ -95,8 +95,8 @@ impl DataDir {
         }
         for entry in fs::read_dir(path).map_err(io_at(path))? {
             let name = entry.map_err(io_at(path))?.file_name();
-            if ![LOCK, LOST_AND_FOUND, ENROLMENT, UNFINISHED].iter().any(|allowed| name == *allowed)
-            {
+            let allowed = [LOCK, LOST_AND_FOUND, ENROLMENT, UNFINISHED, renewed_tls::NAME];
+            if !allowed.iter().any(|allowed| name == *allowed) {
                 return Ok(true);
             }
         }

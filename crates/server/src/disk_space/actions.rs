@@ -41,7 +41,8 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::SynchronizeMultiRegionKey => Fate::Continues,
         // Logins.
         A::AssumeRoleWithWebIdentity | A::RequestRole | A::EnrollMfa | A::VerifyMfa
-        | A::RenewCertificate | A::EnrolClient | A::GetCallerIdentity => Fate::Rationed,
+        | A::RenewCertificate | A::EnrolClient | A::PrepareCertificate | A::IssueCertificate
+        | A::GetCallerIdentity => Fate::Rationed,
         // The reads with which people and commands find what to disable or revoke.
         A::DescribeKey | A::ListKeys | A::SearchKeys | A::ListAliases | A::ListResourceTags
         | A::GetKeyPolicy | A::ListGrants | A::ListRetirableGrants | A::ListStoredKeys

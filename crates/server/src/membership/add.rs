@@ -22,6 +22,7 @@ use std::sync::Arc;
 use conclave_api::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use conclave_audit::parameters::Step;
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
+use conclave_kms::certificates::CertificateWrites;
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, JoinRequest};
 use conclave_proto::record::{Admission, Member};
@@ -78,7 +79,10 @@ pub(crate) async fn add_nodes(
     for new in new_nodes {
         check_name(&current, &new.name, *replace).map_err(|it| precondition(it.to_string()))?;
         approved_by.push(procedure.check_approvals(&add_node_action(new), approvals, 0)?);
-        let verified = verify_node(node, new).await?;
+        let verified = match verify_node(node, new).await {
+            Ok(verified) => verified,
+            Err(error) => return Err(procedure.explain_silence(new, error).await),
+        };
         let is_member_open = match current.voter_named(&new.name) {
             Some(member) if procedure.is_approved => procedure.is_open(member).await,
             _ => false,
@@ -101,7 +105,9 @@ pub(crate) async fn add_nodes(
         if !procedure.roster()?.voters().contains(lost) {
             return Err(StepError::Conflict.into());
         }
-        procedure.remove_member(&lost.name, None, *accept_audit_loss).await?;
+        // The admission decides about the certificates, since the new machine may have one of them.
+        let revoked = CertificateWrites::default();
+        procedure.remove_member(&lost.name, None, *accept_audit_loss, revoked).await?;
     }
     let mut joiners = Vec::new();
     for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {

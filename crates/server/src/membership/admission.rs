@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use conclave_api::error::{RequestError, precondition};
-use conclave_audit::parameters::{APPROVED_BY, Step};
+use conclave_audit::parameters::{APPROVED_BY, REVOKED_SERIALS, Step};
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::peer::GetNodeInfoRequest;
 use conclave_proto::record::{Admission, Admissions, Member};
@@ -94,14 +94,15 @@ impl AdminProcedure<'_> {
     }
 
     /// Commits an admission. Each admission has its own transaction, so the log index is a unique
-    /// Raft id.
+    /// Raft id. It also revokes the certificates of an earlier machine of this name.
     pub(super) async fn admit(
         &self,
         new: &InitMember,
-        VerifiedNode { description, start_key }: VerifiedNode,
+        VerifiedNode { description, start_key, certificate }: VerifiedNode,
         guards: Guards,
         approved_by: String,
     ) -> Result<Revision, RequestError> {
+        let revoked = self.prepare_revocation(&new.name, Some(&certificate)).await?;
         let (previous_raft_id, admission_key) =
             (description.raft_id, description.admission_key.clone());
         let added_ms = self.change_time_ms();
@@ -132,15 +133,18 @@ impl AdminProcedure<'_> {
             admission_key,
         });
         writes.push(Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec()));
-        let parameters = [
+        let mut parameters = vec![
             Step::Admit.to_parameter(),
             ("enrolmentKey", fingerprint),
             (APPROVED_BY, approved_by),
             ("region", region),
         ];
+        parameters.extend(revoked.to_parameter(REVOKED_SERIALS));
+        writes.extend(revoked.writes);
         let revision = self.commit_step(guards, writes, &parameters, &[&name]).await?;
         // The next admission reads these records.
         wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await?;
+        self.record_first_use(certificate).await?;
         Ok(revision)
     }
 }

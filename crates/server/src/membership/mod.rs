@@ -10,6 +10,7 @@ pub(crate) mod add;
 mod admission;
 mod audit_key;
 mod catch_up;
+mod certificates;
 pub(crate) mod enter;
 pub(crate) mod init;
 pub(crate) mod join;

@@ -11,8 +11,9 @@
 //! authorize the step, because the record of an authorized principal may be lost.
 //!
 //! The same txn begins a client hold, adds the node's region, and gives up the audit history that
-//! the source lacked, as far as the operators have asked. The node serves no request before this txn,
-//! nor before it has added the keys from the journal (`backup::journal::restore`).
+//! the source lacked, as far as the operators have asked. It also records the node's certificate, if
+//! that is newer than the source. The node serves no request before this txn, nor before it has added
+//! the keys from the journal (`backup::journal::restore`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -239,7 +240,10 @@ async fn become_sole_member(
     inputs.operator = OperatorKeyRecord { previous: None, signing_keys, ..theirs };
     guards.insert(RecordId::singleton(Kind::Members), members_guard);
 
-    let extras = recovery_extras(hosted, &mut guards)?;
+    let mut extras = recovery_extras(hosted, &mut guards)?;
+    let recorded = procedure.prepare_own_record().await?;
+    extras.parameters.extend(recorded.to_parameter("recordedSerials"));
+    extras.writes.extend(recorded.writes);
 
     let (counter, counter_guard) = read_with_guard(&hosted.replica.view(), Kind::ShareCounter)?;
     let (number, reserve) = dealing::reserve_epoch(&counter, &inputs.epochs)

@@ -14,14 +14,16 @@
 //! the admission, and then deals a new root key. A retry finishes an interrupted removal.
 //!
 //! A removal also invalidates the operators' earlier *approvals* to add a node of that name,
-//! including the approvals in join tokens.
+//! including the approvals in join tokens. It may also revoke the node's certificates (see
+//! `certificates`).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, precondition, unavailable};
-use conclave_audit::parameters::Step;
+use conclave_audit::parameters::{REVOKED_SERIALS, Step};
 use conclave_kms::AdminAction;
+use conclave_kms::certificates::CertificateWrites;
 use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
 use conclave_proto::v1::RemoveNodeRequest;
@@ -37,11 +39,12 @@ use crate::hosted::records::{Guards, read_with_guard};
 use crate::membership::leave::leave;
 use crate::peer::dialer::RequiredProof;
 
-/// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
+/// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node. Returns the
+/// serials of the node's revoked certificates.
 pub(crate) async fn remove_node(
     procedure: &AdminProcedure<'_>,
     request: &RemoveNodeRequest,
-) -> Result<(), RequestError> {
+) -> Result<Vec<String>, RequestError> {
     let RemoveNodeRequest { name, compromised, .. } = request;
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
     let began = procedure.begin(&[name]).await?.log_index;
@@ -56,18 +59,21 @@ pub(crate) async fn remove_node(
         procedure.check_is_voter()?;
         // Neither the last member nor a newer node of this name can be removed.
         if procedure.roster()?.voters().len() > 1 && procedure.hosted.raft_id().0 <= began {
-            return leave(procedure, request, began).await;
+            // The coordinator revokes the same certificates, but its answer may get lost.
+            let revoked = procedure.prepare_revocation(name, None).await?;
+            leave(procedure, request, began).await?;
+            return Ok(revoked.serials);
         }
     }
     finish_removal(procedure, request, began).await
 }
 
-/// Runs a removal whose first audit entry is at the log index `began`.
+/// Runs a removal whose first audit entry is at the log index `began`. See [`remove_node`].
 pub(crate) async fn finish_removal(
     procedure: &AdminProcedure<'_>,
     RemoveNodeRequest { name, force, accept_audit_loss, .. }: &RemoveNodeRequest,
     began: u64,
-) -> Result<(), RequestError> {
+) -> Result<Vec<String>, RequestError> {
     let hosted = procedure.hosted;
     // The lock may belong to a command that waits for this node to catch up.
     let waiting = procedure.node.membership.announce_removal(name);
@@ -80,11 +86,13 @@ pub(crate) async fn finish_removal(
             "{name} was added after this request began, and stays; to remove the new {name}, use a new request id"
         )));
     }
+    let mut revoked = procedure.prepare_revocation(name, None).await?;
+    let serials = revoked.serials.clone();
     if hosted.has_removed(name)? && !hosted.is_member_or_admitted(name)? {
         // An earlier removal or replacement may have stopped half-way.
-        procedure.end_approvals(name).await?;
+        procedure.end_approvals(name, std::mem::take(&mut revoked)).await?;
         if !procedure.may_know_root_key(name)? {
-            return Ok(());
+            return Ok(serials);
         }
     }
     if !force {
@@ -92,7 +100,8 @@ pub(crate) async fn finish_removal(
         let staying = roster.voters().iter().filter(|member| member.name != *name);
         procedure.check_goal(&roster, staying.cloned())?;
     }
-    procedure.remove_member(name, None, *accept_audit_loss).await.map(drop)
+    procedure.remove_member(name, None, *accept_audit_loss, revoked).await?;
+    Ok(serials)
 }
 
 impl AdminProcedure<'_> {
@@ -102,6 +111,7 @@ impl AdminProcedure<'_> {
         name: &str,
         theft: Option<TheftDealing>,
         accepts_audit_loss: bool,
+        mut revoked: CertificateWrites,
     ) -> Result<EpochNumber, RequestError> {
         self.check_stays(&[name])?;
         let newest = self.newest_epoch()?;
@@ -112,7 +122,7 @@ impl AdminProcedure<'_> {
         let is_replacement = self.action == AdminAction::AddNodes;
         let since_ms = if is_replacement { 0 } else { self.change_time_ms() };
         let Some(leaving) = next.remove_voter(name, since_ms) else {
-            let was_admitted = self.revoke_admission(name).await?;
+            let was_admitted = self.revoke_admission(name, &mut revoked).await?;
             // An earlier removal may have stopped half-way.
             let is_repeated = theft.is_some() && self.hosted.has_removed(name)?
                 || self.may_know_root_key(name)?;
@@ -123,7 +133,13 @@ impl AdminProcedure<'_> {
             let (members, members_guard) = self.roster_with_guard()?;
             let change = DealingChange::deal_to(newest, members, members_guard);
             return self
-                .deal(DealingChange { theft, domain_key_due: true, is_last_step, ..change })
+                .deal(DealingChange {
+                    theft,
+                    revoked,
+                    domain_key_due: true,
+                    is_last_step,
+                    ..change
+                })
                 .await;
         };
         if next.voters().is_empty() {
@@ -139,8 +155,13 @@ impl AdminProcedure<'_> {
         // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an
         // attacker can stop the replacement after this step, and no operator has asked for a lower
         // threshold.
-        let change =
-            DealingChange { theft, keeps_threshold: is_replacement, is_last_step, ..change };
+        let change = DealingChange {
+            theft,
+            revoked,
+            keeps_threshold: is_replacement,
+            is_last_step,
+            ..change
+        };
         self.deal(change).await
     }
 
@@ -189,13 +210,19 @@ impl AdminProcedure<'_> {
     }
 
     /// Ends all approvals and join tokens for the removed node `name`.
-    async fn end_approvals(&self, name: &str) -> Result<(), RequestError> {
+    async fn end_approvals(
+        &self,
+        name: &str,
+        revoked: CertificateWrites,
+    ) -> Result<(), RequestError> {
         let id = RecordId::singleton(Kind::Members);
         let (mut members, guard) = self.roster_with_guard()?;
         members.end_approvals(name, self.change_time_ms());
-        let (guards, write) = (BTreeMap::from([(id, guard)]), members.to_write());
-        let parameters = [Step::EndApprovals.to_parameter()];
-        let revision = self.commit_step(guards, vec![write], &parameters, &[name]).await?;
+        let guards = BTreeMap::from([(id, guard)]);
+        let mut parameters = vec![Step::EndApprovals.to_parameter()];
+        parameters.extend(revoked.to_parameter(REVOKED_SERIALS));
+        let writes = [vec![members.to_write()], revoked.writes].concat();
+        let revision = self.commit_step(guards, writes, &parameters, &[name]).await?;
         wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await
     }
 
@@ -207,8 +234,12 @@ impl AdminProcedure<'_> {
     }
 
     /// Removes a node after an interrupted admission. Such a node already has the root key and the
-    /// records. Returns whether an admission existed.
-    async fn revoke_admission(&self, name: &str) -> Result<bool, RequestError> {
+    /// records. Returns whether an admission existed, and then takes the writes out of `revoked`.
+    async fn revoke_admission(
+        &self,
+        name: &str,
+        revoked: &mut CertificateWrites,
+    ) -> Result<bool, RequestError> {
         let replica = &self.hosted.replica;
         let admissions_id = RecordId::singleton(Kind::Admissions);
         let admissions_guard = replica.view().guard(&admissions_id);
@@ -234,12 +265,14 @@ impl AdminProcedure<'_> {
             (members_id, members_guard),
             (epochs_id, epochs_guard),
         ]);
-        let writes = vec![
+        let mut writes = vec![
             Write::put(admissions_id, admissions.encode_to_vec()),
             members.to_write(),
             Write::put(epochs_id, epochs.encode()),
         ];
-        let parameters = [Step::ForgetAdmission.to_parameter()];
+        let mut parameters = vec![Step::ForgetAdmission.to_parameter()];
+        parameters.extend(revoked.to_parameter(REVOKED_SERIALS));
+        writes.append(&mut revoked.writes);
         let written = self.commit_step(guards, writes, &parameters, &[name]).await?.log_index.0;
         wait_applied(self.hosted, written, Instant::now() + STEP_TIMEOUT).await?;
         Ok(true)

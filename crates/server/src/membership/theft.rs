@@ -21,12 +21,14 @@ use std::time::{Duration, Instant};
 use conclave_api::error::{ErrorKind, RequestError, precondition, unavailable, unfinished};
 use conclave_audit::parameters::{COMPROMISED, Step};
 use conclave_kms::Request;
+use conclave_kms::certificates::CertificateWrites;
 use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::{DealingState, EpochNumber, RaftId};
 use conclave_store::{Kind, ReadError, RecordId, View};
 use futures::future::join_all;
+use tracing::warn;
 
 use crate::admin::dealing::TheftDealing;
 use crate::admin::domain_key::{current_domain_key, rotate_domain_key_while};
@@ -118,7 +120,16 @@ impl AdminProcedure<'_> {
 
         // A stolen node must leave at once, even with the only complete copy of the audit history.
         let theft = Some(TheftDealing { start_keys, operators });
-        let epoch = self.remove_member(&name, theft, true).await?;
+        // Nor may a record that the thief has damaged keep it in.
+        let revoked = self.prepare_revocation(&name, None).await.unwrap_or_else(|error| {
+            warn!(
+                name,
+                reason = error.message,
+                "the stolen node's certificates stay valid: run `conclave certificate revoke`"
+            );
+            CertificateWrites::default()
+        });
+        let epoch = self.remove_member(&name, theft, true, revoked).await?;
         self.confirm_removal(&name, epoch).await.map_err(|error| {
             unfinished(unavailable(format!(
                 "{error}. The attacker may still use all access keys: delete each key of `conclave access-key list --all`. If the domain has an issuing CA, run `conclave certificate ca retire`"

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
-use conclave_pki::NodeName;
+use conclave_pki::{Identity, NodeName};
 use conclave_proto::peer::{DescribeRequest, GetNodeInfoRequest, NodeDescription};
 use conclave_proto::record::Member;
 use conclave_proto::v1::InitMember;
@@ -28,10 +28,11 @@ use crate::peer::dialer::RequiredProof;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node's authenticated description, and the start key of its process.
+/// A node's authenticated description, the start key of its process, and its certificate.
 pub(crate) struct VerifiedNode {
     pub(crate) description: NodeDescription,
     pub(crate) start_key: HpkePublicKey,
+    pub(crate) certificate: Identity,
 }
 
 /// Fetches the description of a node, which need not belong to a domain yet. The start code ties
@@ -101,12 +102,17 @@ pub(crate) async fn verify_node(
         let seal = SealKind::parse(&description.seal).map_or("seal", SealKind::noun);
         return Err(precondition(format!("the {seal} of {name} does not work: {problem}")));
     }
-    check_region(node, new, &description.region).await?;
-    Ok(VerifiedNode { description, start_key })
+    let certificate = check_region(node, new, &description.region).await?;
+    Ok(VerifiedNode { description, start_key, certificate })
 }
 
 /// Refuses a node whose certificate names no allowed region, or another region than the node claims.
-async fn check_region(node: &Node, new: &InitMember, claimed: &str) -> Result<(), RequestError> {
+/// Returns the certificate.
+async fn check_region(
+    node: &Node,
+    new: &InitMember,
+    claimed: &str,
+) -> Result<Identity, RequestError> {
     let InitMember { name, peer, .. } = new;
     let fetched = tokio::time::timeout(CALL_TIMEOUT, node.dialer.fetch_identity(name, peer)).await;
     let identity = fetched
@@ -114,11 +120,12 @@ async fn check_region(node: &Node, new: &InitMember, claimed: &str) -> Result<()
         .map_err(|error| unavailable(format!("{name} at {peer} does not answer: {error}")))?;
     let certified = identity.region().map_or("", AsRef::as_ref);
     if claimed == certified {
-        return node.credentials.regions.check_peer(&identity).map_err(|error| {
+        node.credentials.regions.check_peer(&identity).map_err(|error| {
             precondition(format!(
                 "{error}; issue its certificate with an allowed --region, or allow its region with `conclave domain set`"
             ))
-        });
+        })?;
+        return Ok(identity);
     }
     Err(precondition(format!(
         "{name} at {peer} claims another region than {certified:?}, the region in its certificate; check which process answers at that address"

@@ -124,13 +124,18 @@ impl Dialer {
     /// Connects to the node `name`, and returns the identity in the node's verified certificate.
     /// No proof backs the identity, so a certificate of an issuing CA needs a record.
     pub(crate) async fn fetch_identity(&self, name: &str, addr: &str) -> io::Result<Identity> {
-        let name = name.parse().map_err(io::Error::other)?;
-        let stream = connect_tls(&self.certificates, &name, addr).await?;
-        let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
-        let peer = peer.map_err(io::Error::other)?;
+        let peer = self.fetch_any_identity(name, addr).await?;
         let status = self.credentials.statuses.of(&peer).map_err(io::Error::other)?;
         status.unwrap_or(CertificateStatus::Good).require_good(&peer).map_err(io::Error::other)?;
         Ok(peer)
+    }
+
+    /// Like [`Self::fetch_identity`], also for a revoked or unrecorded certificate.
+    pub(crate) async fn fetch_any_identity(&self, name: &str, addr: &str) -> io::Result<Identity> {
+        let name = name.parse().map_err(io::Error::other)?;
+        let stream = connect_tls(&self.certificates, &name, addr).await?;
+        let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        peer.map_err(io::Error::other)
     }
 
     async fn connect(

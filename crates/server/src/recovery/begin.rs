@@ -25,9 +25,9 @@ use conclave_seal::DomainId;
 use conclave_seal::stored::encrypt_disk_keys;
 use zeroize::Zeroizing;
 
-use crate::data_dir::DataDir;
 use crate::data_dir::domain::recovery_context;
 use crate::data_dir::files::FORMAT;
+use crate::data_dir::{DataDir, renewed_tls};
 use crate::recovery::error::RecoverError;
 use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput, SourceSummary};
 use crate::recovery::target::{RecoveryOptions, Target};
@@ -79,6 +79,10 @@ pub async fn begin(
     }
     let opened = locked.authenticate(contents, operator_shares)?;
     let created = stage(&dir, &target, &opened, None).await?;
+    if let Some(file) = &target.old_renewal {
+        let active = target.certificates.active();
+        renewed_tls::put(&target.config.data_dir, file, active.material.identity())?;
+    }
     dir.install_unfinished()?;
     Ok(created)
 }

@@ -88,6 +88,11 @@ pub enum RecoverError {
     /// A residency rule forbids the added region.
     #[error(transparent)]
     Rules(#[from] conclave_kms::residency::RegionsError),
+    /// The issuing CA of a backup cannot sign for a node.
+    #[error(
+        "the backup cannot certify a node, because {0}. Sign the request with the offline CA instead. If its key is lost, create a new CA with the old cluster name; see docs/guides/restore.md"
+    )]
+    NoNodeCa(String),
     /// A version without client holds could still join the domain.
     #[error(
         "--hold-clients needs feature level {}, and this domain has level {level}. With --finalize-upgrade, the recovery raises the level like `conclave upgrade finalize`: older versions can never run again{}. Otherwise omit --hold-clients, and keep clients out with a firewall",

@@ -23,13 +23,25 @@ pub async fn read_inventory(
     keyring: &Keyring,
     saved: &SavedKeys,
 ) -> Result<Vec<CertificateInfo>, RecoverError> {
-    let source = Source::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
     // The state of a token depends on the rights of its creator.
     let is_kept = |kind| {
-        kind < Kind::Key
-            || matches!(kind, Kind::CertificateEntry | Kind::IssuingCa | Kind::Principal)
+        matches!(kind, Kind::CertificateEntry | Kind::IssuingCa | Kind::Principal)
             || matches!(kind, Kind::Role | Kind::AccessSettings | Kind::AccountIndex)
     };
+    look_up_restored(backup, keyring, saved, is_kept, read_pages).await
+}
+
+/// Runs a `lookup` of the engine over the records of a backup after the replay, at their own time.
+/// `is_kept` names the encrypted records that it needs.
+pub(super) async fn look_up_restored<T>(
+    backup: &DownloadedBackup,
+    keyring: &Keyring,
+    saved: &SavedKeys,
+    is_kept: impl Fn(Kind) -> bool,
+    lookup: impl FnOnce(&mut RequestContext<'_>) -> Result<T, RecoverError>,
+) -> Result<T, RecoverError> {
+    let source = Source::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
+    let is_kept = |kind| kind < Kind::Key || is_kept(kind);
     let (contents, keyring) = match &saved.replayed {
         Some(replayed) => (&replayed.contents, &replayed.keyring()?),
         None => (&read_keeping(&source, is_kept).await?, keyring),
@@ -50,10 +62,14 @@ pub async fn read_inventory(
         keys_max: 0,
         caller: &Caller::node(""),
     };
+    lookup(&mut ctx)
+}
+
+fn read_pages(ctx: &mut RequestContext<'_>) -> Result<Vec<CertificateInfo>, RecoverError> {
     let mut inventory = Vec::new();
     let mut after = None;
     loop {
-        let (page, next) = read_certificates(&mut ctx, after.as_ref())
+        let (page, next) = read_certificates(ctx, after.as_ref())
             .map_err(|_| PlanError::NotInitialized("a readable inventory of certificates"))?;
         inventory.extend(page);
         after = next;

@@ -11,6 +11,7 @@
 //! and keys in the key journal that a source lacks, and `conclave_history` decides about them.
 
 mod begin;
+mod certificate;
 mod empty_node;
 mod error;
 mod inventory;
@@ -25,6 +26,7 @@ mod survey;
 mod target;
 
 pub use begin::{RecoveredDataDir, begin};
+pub use certificate::{RestoreCertificate, issue_from_backup};
 pub use conclave_replica::fence::verdict::{
     LogPosition, MemberAnswer, Obstacle, PeerReport, QUIET_PERIOD, Verdict,
 };

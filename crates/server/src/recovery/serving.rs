@@ -8,8 +8,8 @@ use conclave_proto::record::Member;
 use conclave_seal::{DomainId, RaftId};
 use conclave_transport::call;
 use futures::future::join_all;
+use zeroize::Zeroizing;
 
-use crate::data_dir::renewed_tls;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::{Dialer, RequiredProof};
@@ -18,17 +18,23 @@ use crate::recovery::source::SourceSummary;
 use crate::recovery::target::{RecoveryOptions, Target};
 
 /// The names of the members of `source` that claim a quorum, when the node in `config` asks them. The
-/// question carries no proof and no recovery, so it changes nothing there. Silence proves nothing.
+/// question carries no root key and no recovery, so it changes nothing there. Silence proves nothing.
 ///
 /// # Errors
-/// If the configuration or the certificate is invalid.
+/// If the configuration, the certificate or a share is invalid.
 pub async fn find_serving_members(
     config: &Path,
     source: &SourceSummary,
+    operator_shares: &[Zeroizing<String>],
+    options: &RecoveryOptions,
 ) -> Result<Vec<String>, RecoverError> {
-    let Target { config, name, cluster, .. } = Target::load(config, &RecoveryOptions::default())?;
-    let certificates = renewed_tls::load_certificates(&config.tls, &config.data_dir)?;
-    let dialer = Dialer::new(Arc::new(certificates), cluster, Arc::new(Credentials::new(name)));
+    let Target { name, cluster, certificates, .. } = Target::load(config, options)?;
+    let credentials = Credentials::new(name);
+    // The members have no record of a certificate from a backup, and accept it only with this proof.
+    if certificates.active().material.identity().is_from_issuing_ca() {
+        credentials.set_identity_key(source.identity_key(operator_shares)?);
+    }
+    let dialer = Dialer::new(certificates, cluster, Arc::new(credentials));
     let domain = DomainId(source.domain_id);
     let answers = join_all(source.voters.iter().map(|it| has_quorum(&dialer, domain, it))).await;
     let serving = source.voters.iter().zip(answers).filter(|(_, has_quorum)| *has_quorum);

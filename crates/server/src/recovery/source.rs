@@ -18,7 +18,7 @@ use conclave_proto::record::{Domain, Member, PublicKeys};
 use conclave_replica::recovery::{self, Source, SourceContents};
 use conclave_seal::membership::{Placement, Roster};
 use conclave_seal::pool::genuine_numbers;
-use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKeyRecord, ShareEpochs};
+use conclave_seal::{DomainId, EpochNumber, IdentityKey, Keyring, OperatorKeyRecord, ShareEpochs};
 use conclave_store::{Kind, MemoryStore, RecordId, View, public};
 use prost::Message;
 use zeroize::Zeroizing;
@@ -135,6 +135,15 @@ impl SourceSummary {
     pub fn check_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), RecoverError> {
         decrypt_roots(DomainId(self.domain_id), &self.operator_record, shares)?;
         Ok(())
+    }
+
+    /// The key that proves the domain id of these operator `shares`.
+    pub(super) fn identity_key(
+        &self,
+        shares: &[Zeroizing<String>],
+    ) -> Result<IdentityKey, PlanError> {
+        let (operator, _) = decrypt_roots(DomainId(self.domain_id), &self.operator_record, shares)?;
+        Ok(IdentityKey::first(operator.identity_seed()))
     }
 }
 

@@ -1,11 +1,13 @@
 //! The node that a recovery makes the only member, and whether this node may have the root key.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conclave_pki::{ClusterName, RegionName};
 use conclave_proto::Feature;
 use conclave_seal::membership::Placement;
+use conclave_transport::Certificates;
+use zeroize::Zeroizing;
 
 use crate::config::Config;
 use crate::data_dir::{DataDir, lock_without_writing, renewed_tls};
@@ -26,6 +28,9 @@ pub struct RecoveryOptions {
     pub accept_audit_loss: bool,
     /// The source is a migrated domain, whose last uses of keys stay valid.
     pub is_migration: bool,
+    /// The data directory that is the source. If the node's configured certificate has expired, the
+    /// node keeps the one that it has renewed there.
+    pub old_data_dir: Option<PathBuf>,
     /// The changes and keys that the key journal adds to the source.
     pub saved_keys: Option<Arc<SavedKeys>>,
 }
@@ -54,6 +59,9 @@ pub(super) struct Target {
     /// Empty: none.
     pub(super) region: String,
     pub(super) options: RecoveryOptions,
+    pub(super) certificates: Arc<Certificates>,
+    /// The file of a renewed certificate from [`RecoveryOptions::old_data_dir`], with its key.
+    pub(super) old_renewal: Option<Zeroizing<Vec<u8>>>,
 }
 
 /// Checks that the node configured in `config` may recover a domain with these `terms`. Needs no
@@ -121,13 +129,25 @@ pub(crate) fn admit_region(
 impl Target {
     pub(super) fn load(config: &Path, options: &RecoveryOptions) -> Result<Self, RecoverError> {
         let config = Config::load(config)?;
-        let active = renewed_tls::load_certificates(&config.tls, &config.data_dir)?.active();
+        let (certificates, old_renewal) =
+            match renewed_tls::load_certificates(&config.tls, &config.data_dir) {
+                Ok(certificates) => (certificates, None),
+                Err(error) => {
+                    let old = options.old_data_dir.as_deref();
+                    let usable = old.and_then(|old| renewed_tls::read_usable(&config.tls, old));
+                    let (certificates, file) = usable.ok_or(error)?;
+                    (certificates, Some(file))
+                }
+            };
+        let active = certificates.active();
         let identity = active.material.identity();
         Ok(Self {
             name: identity.name().to_owned(),
             cluster: identity.cluster().clone(),
             region: identity.region().map_or("", AsRef::as_ref).to_owned(),
             options: options.clone(),
+            certificates: Arc::new(certificates),
+            old_renewal,
             config,
         })
     }

@@ -60,6 +60,7 @@ use crate::rpc::standby::recovery_time::{compare_recovery_times, serve_unless_ol
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
+const STATUS_PATH: &str = "/conclave.v1.Cluster/Status";
 const UNKNOWN_PATH: &str =
     "no such path; this port serves /healthz, /readyz, /metrics, gRPC, and the AWS API at /\n";
 
@@ -280,8 +281,9 @@ async fn pass_gate(
     next: Next,
 ) -> HttpResponse {
     let is_link = request.uri().path().split('/').nth(1) == Some(links_server::SERVICE_NAME);
+    let is_empty_status = request.uri().path() == STATUS_PATH && node.hosted().is_none();
     let (mut head, body) = request.into_parts();
-    let mut admitted = admit_call(&node, &connection, is_link).await;
+    let mut admitted = admit_call(&node, &connection, !is_link && !is_empty_status).await;
     if admitted.is_ok() && connection.identity.kind() == IdentityKind::Client {
         let identify = |meta: &CallMeta| caller_of(&connection, meta);
         admitted = check_scope(&node, &mut head, &connection.quota_name(), identify).await;

@@ -292,11 +292,11 @@ impl Cluster for ClusterApi {
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
         let call = self.accept(&request, Gate::Enter)?;
-        call.run_to_completion(AdminAction::RemoveNode, |procedure| {
+        let removal = call.run_to_completion(AdminAction::RemoveNode, |procedure| {
             Box::pin(async move { remove_node(procedure, request.get_ref()).await })
-        })
-        .await?;
-        Ok(respond_when_saved(&self.0, RemoveNodeResponse {}).await)
+        });
+        let revoked_serials = removal.await?;
+        Ok(respond_when_saved(&self.0, RemoveNodeResponse { revoked_serials }).await)
     }
 
     async fn rotate_root(

@@ -49,7 +49,7 @@ use crate::membership::remove::finish_removal;
 use crate::node::Node;
 use crate::peer::credentials::PeerProof;
 use crate::rpc::procedure_call::{Gate, ProcedureCall, Quorum};
-use crate::rpc::standby::revoked_node::RecoveryNotice;
+use crate::rpc::standby::revoked_node::{RecoveryNotice, RevokedCaller};
 use crate::status::local_status;
 use crate::unseal::exchange::{issue_challenge, release_own_share};
 use crate::unseal::own_share::{find_seal_problem, store_own_share};
@@ -260,13 +260,19 @@ impl Members for MembersApi {
         &self,
         request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
-        let (node, hosted, caller) = self.check_target_and_caller(&request)?;
+        let revoked = request.extensions().get::<RevokedCaller>();
+        let refusal = || revoked.map(|it| Status::unauthenticated(it.0.clone()));
+        let checked = self.check_target_and_caller(&request);
+        let (node, hosted, caller) = checked.map_err(|error| refusal().unwrap_or(error))?;
         let requester = request.get_ref().requester;
         let roster = hosted.roster().map_err(RequestError::from)?;
         if roster.voter_named(&caller).is_some_and(|member| member.raft_id > requester) {
             return Err(Status::permission_denied(format!(
                 "another machine took the place of {caller}"
             )));
+        }
+        if let Some(refusal) = refusal() {
+            return Err(refusal);
         }
         if request.get_ref().is_survey {
             // Otherwise the thief of a TLS key could keep operators from resuming.

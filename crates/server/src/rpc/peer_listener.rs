@@ -8,7 +8,7 @@
 //! The caller's certificate must also name an allowed region, and must not be revoked. A certificate
 //! of the issuing CA without a record here gives nothing by itself: the caller may be a thief of the
 //! CA's key, or a member whose renewal this node has missed. Only the member has a proof.
-//! A revoked caller is refused, except for a notice of recoveries: see `revoked_node`.
+//! A revoked caller is refused, but learns of recoveries and of its replacement: see `revoked_node`.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -35,7 +35,7 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::peer::credentials::{Credentials, PeerProof};
 use crate::rpc::members::MembersApi;
-use crate::rpc::standby::revoked_node::RecoveryNotices;
+use crate::rpc::standby::revoked_node::{RecoveryNotices, RevokedCaller};
 
 /// The methods without a proof of being open. `Initialize` and `Admit` require a start code, `Join`
 /// requires the approvals of k operators, and `ReleaseShare` requires a signature by the caller's
@@ -75,6 +75,7 @@ const FROM_ANY_REGION: [&str; 6] = [
 const WITH_SHARE: [&str; 2] =
     ["/conclave.peer.v1.Members/ShareChallenge", "/conclave.peer.v1.Members/ReleaseShare"];
 const GET_NODE_INFO: &str = "/conclave.peer.v1.Members/GetNodeInfo";
+const NODE_STATUS: &str = "/conclave.peer.v1.Members/NodeStatus";
 const LISTENER: &str = "peer";
 
 /// The largest request is a share with its signed dealing.
@@ -135,11 +136,14 @@ pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) 
                 Err(status) => return status.into_http(),
             };
             let asked = node.clone().filter(|_| head.uri.path() == GET_NODE_INFO);
-            if let Err(error) = check_certificate(node, &head).await {
-                let Some(notice) = asked.and_then(|node| notices.take(&node, &head)) else {
+            if let Err(error) = check_certificate(node.clone(), &head).await {
+                if node.is_some_and(|node| may_be_replaced(&node, &head, &error)) {
+                    head.extensions.insert(RevokedCaller(error.message));
+                } else if let Some(notice) = asked.and_then(|node| notices.take(&node, &head)) {
+                    head.extensions.insert(notice);
+                } else {
                     return Status::from(error).into_http();
-                };
-                head.extensions.insert(notice);
+                }
             }
             next.run(HttpRequest::from_parts(head, body)).await
         }
@@ -178,6 +182,14 @@ async fn check_certificate(node: Option<Arc<Node>>, head: &Parts) -> Result<(), 
         }
         _ => error,
     })
+}
+
+/// Whether `refusal` is for a status call with a revoked certificate, under the name of a member.
+fn may_be_replaced(node: &Node, head: &Parts, refusal: &RequestError) -> bool {
+    let caller = head.extensions.get::<Connection>();
+    head.uri.path() == NODE_STATUS
+        && refusal.kind == ErrorKind::Unauthenticated
+        && caller.is_some_and(|it| node.credentials.statuses.is_revoked(&it.identity))
 }
 
 /// Whether the caller has a root key. A sealed node can check only the signature by the domain's

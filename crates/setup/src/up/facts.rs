@@ -19,7 +19,11 @@ pub struct Facts {
     pub is_safe_on_node: bool,
     /// The clients whose principals an earlier run has created.
     pub created_clients: BTreeSet<String>,
-    /// By name. Has every node of the description that the cluster has not removed.
+    /// The clients for which an earlier run was about to create a principal, and has saved no certificate.
+    pub unfinished_clients: BTreeSet<String>,
+    /// The members that the user wants replaced if their machines have no data.
+    pub replaceable_nodes: BTreeSet<String>,
+    /// By name. Has every node of the description that the cluster has not removed, and may lack lost ones.
     pub nodes: BTreeMap<String, NodeFacts>,
     /// By client. Has every agent of the description whose principal was not removed.
     pub agents: BTreeMap<String, AgentFacts>,
@@ -54,16 +58,30 @@ pub struct NodeFacts {
     pub has_domain_id: bool,
     /// Whether that id is the cluster's present one.
     pub has_current_domain_id: bool,
-    /// Whether the machine has the certificate and the CA file of this directory.
-    pub has_certificate: bool,
+    /// The configured certificate, or the one that the node has renewed from it.
+    pub certificate: CertificateFacts,
     /// The settings in which the configuration differs from the description.
     pub changes: Vec<String>,
     /// Whether somebody has seen to it that a reboot does not start the service.
     pub is_disabled: bool,
     /// Whether the service has started.
     pub is_running: bool,
-    /// Whether the configuration is newer than the process.
+    /// Whether the process needs a restart to follow its configuration.
     pub is_stale: bool,
+}
+
+/// The state of a certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum CertificateFacts {
+    /// There is none from this directory's CA.
+    #[default]
+    Absent,
+    /// It has expired, does not fit the description, or lacks its record in the cluster.
+    Unusable,
+    /// The cluster lists it as revoked.
+    Revoked,
+    /// Its holder can start with it.
+    Usable,
 }
 
 /// The machine of an agent.
@@ -97,14 +115,31 @@ pub struct LocationFacts {
 pub struct ClusterFacts {
     /// The voters, and the nodes whose addition is unfinished.
     pub members: BTreeMap<String, MemberFacts>,
-    /// The nodes that were removed, and not added again.
+    /// The nodes that an operator has removed, and that were not added again.
     pub removed_nodes: BTreeSet<String>,
+    /// The nodes that a recovery or an unfinished replacement has dropped.
+    pub lost_nodes: BTreeSet<String>,
     /// The principals of the first account.
     pub principals: BTreeSet<String>,
+    /// Those of [`Facts::unfinished_clients`] that have provably never had a used or a revoked certificate.
+    pub unused_principals: BTreeSet<String>,
     /// Whether the key journal is on.
     pub has_journal: bool,
     /// Whether the safe has enough of the present operator shares to approve a node.
     pub can_approve: bool,
+    /// The nodes whose admission enough holders have approved, together with the shares in the safe.
+    pub approved_nodes: BTreeSet<String>,
+}
+
+impl ClusterFacts {
+    pub(super) fn is_voter(&self, name: &str) -> bool {
+        self.members.get(name).is_some_and(|member| member.is_voter)
+    }
+
+    /// Whether the admission of these nodes needs no further approval.
+    pub(super) fn can_admit(&self, names: &[String]) -> bool {
+        self.can_approve || names.iter().all(|name| self.approved_nodes.contains(name))
+    }
 }
 
 /// A member of the cluster.
@@ -112,6 +147,8 @@ pub struct ClusterFacts {
 pub struct MemberFacts {
     /// False while its addition is unfinished.
     pub is_voter: bool,
+    /// Whether it answers, and has the root key.
+    pub is_open: bool,
     /// The seal of its stored share. `None` if the member is not reachable.
     pub seal: Option<SealKind>,
 }

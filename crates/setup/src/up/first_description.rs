@@ -56,14 +56,14 @@ file = {{ key_file = "seal.key" }}
 [issuing_ca]
 node_lifetime = "90d"
 people = ["admin", "{SAFE}"]
-tokens = ["first-operators", "machines", "successors"]
+tokens = ["first-operators", "machines", "replacements", "successors"]
 "#
     )
 }
 
 #[cfg(test)]
 mod tests {
-    use conclave_kms::access::BuiltInRole;
+    use conclave_kms::access::{BuiltInRole, TokenKind};
 
     use super::*;
     use crate::up::administrator;
@@ -82,6 +82,15 @@ mod tests {
         assert_eq!(targets, machines);
         let config: toml::Table = node_config(&description, &description.nodes[0]).parse().unwrap();
         assert_eq!(config["backup"]["to"].as_str(), Some("/srv/it's \"ours\"/backups"));
+    }
+
+    #[test]
+    fn nodes_renew_and_people_can_stay_away_and_come_back() {
+        let text = first_description(&["a.test".parse().unwrap()], None);
+        let ca = Description::parse(text.as_bytes()).unwrap().terms.issuing_ca.unwrap();
+        let lifetimes = [ca.client_lifetime_seconds, ca.node_lifetime_seconds];
+        assert_eq!(lifetimes.map(|seconds| seconds / 86_400), [398, 90]);
+        assert_eq!(ca.tokens, TokenKind::ALL.map(TokenKind::name));
     }
 
     #[test]

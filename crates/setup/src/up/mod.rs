@@ -8,8 +8,9 @@
 //! the operator shares, the description and the domain id. The principal [`SAFE`] keeps its key
 //! there too, and is the second person of a site that has only one administrator.
 //!
-//! **Invariant:** no step wipes or replaces a node, overwrites a key or a share, or undoes a removal
-//! or a revocation, whatever the description lists. `search.rs` checks that.
+//! **Invariant:** no step wipes data, overwrites a key or a share, or undoes a removal or a
+//! revocation, whatever the description lists. Only a member that the user has named is replaced.
+//! `search` checks that.
 
 mod facts;
 mod first_description;
@@ -19,24 +20,27 @@ mod rules;
 #[cfg(test)]
 mod search;
 mod step;
+mod upkeep;
 
 use conclave_kms::access::BuiltInRole;
 use conclave_pki::PrincipalName;
 
 pub use self::facts::{
-    AgentFacts, ClusterFacts, Facts, InitProgress, LocationFacts, MemberFacts, NodeFacts,
+    AgentFacts, CertificateFacts, ClusterFacts, Facts, InitProgress, LocationFacts, MemberFacts,
+    NodeFacts,
 };
 pub use self::first_description::first_description;
 pub use self::refusal::Refusal;
 pub use self::rules::{Plan, plan};
 pub use self::step::Step;
+pub use self::upkeep::{PersonFacts, Upkeep, plan_upkeep};
 use crate::description::Description;
 
 /// The principal whose key stays in the safe.
 pub const SAFE: &str = "safe";
-/// A run needs a round each to start stopped nodes or to initialize, to make its changes, and to find
-/// nothing left. One more is spare.
-pub const ROUNDS_MAX: usize = 4;
+/// A run needs a round each to start stopped nodes or to initialize, to repair members, to make its
+/// changes, and to find nothing left. One more is spare.
+pub const ROUNDS_MAX: usize = 5;
 /// The key that a new cluster gets for its first application.
 pub const FIRST_ALIAS: &str = "alias/app";
 

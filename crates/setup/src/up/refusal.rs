@@ -21,9 +21,21 @@ pub enum Refusal {
     )]
     ForeignNode(String),
     #[error(
-        "{0} is a member, but its machine has no data. Replace it with `conclave node replace` (guides/nodes.md), and run this command again"
+        "{0} is a member, but its machine has no data. If its disk is only not mounted, mount it. If the data is lost, repeat this command with --replace {0}"
     )]
     DataLost(String),
+    #[error(
+        "{0} is an open member, but its machine in the description has no data. Check its address and data_dir; a member that serves is never replaced"
+    )]
+    StillOpen(String),
+    #[error(
+        "the certificate of {0} was revoked. If its machine may be stolen, see guides/stolen-node.md. Otherwise delete {0}.key and {0}.pem in /etc/conclave there, and repeat this command"
+    )]
+    Revoked(String),
+    #[error(
+        "no node serves, and {0} has no usable certificate. Only the CA's key can give it one now (guides/certificates.md#after-all-node-certificates-have-expired)"
+    )]
+    Expired(String),
     #[error(
         "{node}: a member cannot change `{setting}` in this way; undo the edit, and see guides/nodes.md"
     )]

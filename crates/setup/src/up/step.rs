@@ -7,17 +7,20 @@ use super::FIRST_ALIAS;
 /// A step that is safe to interrupt. The texts are names from the description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Creates the missing keys where they are used, and signs their certificates. Creates the CA of
-    /// a new cluster.
+    /// Creates the missing keys where they are used, and gets their certificates. Creates the CA of
+    /// a new cluster. Ends the run if share holders must approve first.
     Certify {
-        /// None of them has data.
+        /// None of them has a usable certificate.
         nodes: Vec<String>,
-        /// None of them has a principal, so no revoked client gets another certificate.
+        /// None of them has used or lost a certificate. In an existing cluster, each has its principal,
+        /// without which a certificate of the issuing CA would never have rights.
         clients: Vec<String>,
     },
     /// Gives a node without data its configuration and its certificate.
     Install(String),
-    /// Changes these settings of a node with data, and keeps its certificates.
+    /// Gives a node with data its new certificate.
+    InstallCertificate(String),
+    /// Changes these settings of a node, and keeps its certificates.
     Reconfigure(String, Vec<String>),
     /// Binds a node to the domain.
     SetDomainId(String),
@@ -37,11 +40,13 @@ pub enum Step {
     AdoptBackups,
     /// Creates [`FIRST_ALIAS`], unless it exists.
     CreateKey,
-    /// Adds nodes, with approvals from the shares in the safe.
+    /// Adds nodes, with the shares in the safe and the holders' approvals.
     AddNodes(Vec<String>),
+    /// Likewise puts a node without data in the place of the member of its name.
+    ReplaceNode(String),
     /// Ends the run, and prints what the share holders must approve.
     RequestApprovals(Vec<String>),
-    /// Creates the principal of a client.
+    /// Notes that a client still needs its certificate, and creates its principal.
     CreatePrincipal(String),
     /// Gives the agent of a client its first certificate if it has none, and these endpoints, and
     /// restarts it.
@@ -59,6 +64,7 @@ impl fmt::Display for Step {
                 write!(f, "issue certificates for {}", [&nodes[..], clients].concat().join(", "))
             }
             Self::Install(node) => write!(f, "install {node}"),
+            Self::InstallCertificate(node) => write!(f, "give {node} its new certificate"),
             Self::Reconfigure(node, settings) => {
                 write!(f, "change the settings of {node}: {}", settings.join(", "))
             }
@@ -74,6 +80,12 @@ impl fmt::Display for Step {
             }
             Self::CreateKey => write!(f, "create the key {FIRST_ALIAS}"),
             Self::AddNodes(nodes) => write!(f, "add {} to the cluster", nodes.join(", ")),
+            Self::ReplaceNode(node) => {
+                write!(
+                    f,
+                    "REPLACE the member {node} with an empty node, so that its old data never serves again"
+                )
+            }
             Self::RequestApprovals(nodes) => {
                 write!(f, "stop, because share holders must approve {}", nodes.join(", "))
             }

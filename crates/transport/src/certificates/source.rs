@@ -49,6 +49,20 @@ pub enum NodeTlsError {
     },
 }
 
+impl NodeTlsError {
+    /// The configured certificate, if its expiry is the cause.
+    pub fn expired_certificate(&self) -> Option<&Identity> {
+        let configured = match self {
+            Self::Configured(error) => error,
+            Self::Both { configured, .. } => &**configured,
+        };
+        match configured {
+            TlsLoadError::Material(MaterialError::Expired { identity, .. }) => Some(identity),
+            _ => None,
+        }
+    }
+}
+
 /// The paths of a node's TLS files.
 #[derive(Clone)]
 pub(super) struct Source {

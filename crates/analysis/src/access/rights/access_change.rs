@@ -102,6 +102,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::PutIssuer
         | A::AddLink
         | A::PutResidencyRules
+        | A::IssueCertificate
         | A::EnableIssuingCa => AccessChange::NeedsShares,
 
         // The cluster.
@@ -172,6 +173,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::GetAccessSettings
         | A::GetResidencyRules
         | A::GetIssuingCa
+        | A::PrepareCertificate
         | A::GetKeyLastUsage
         | A::GetKeyRotationStatus
         | A::GetKeyTombstone

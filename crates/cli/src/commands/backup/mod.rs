@@ -13,7 +13,7 @@ mod list;
 #[cfg(target_os = "linux")]
 mod lost_changes;
 #[cfg(target_os = "linux")]
-mod restore;
+pub(crate) mod restore;
 #[cfg(target_os = "linux")]
 mod summary;
 #[cfg(target_os = "linux")]

@@ -223,7 +223,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
 
     let summary = app.wait("reading", recovery::inspect(&source)).await?;
     recovery::check_begin(config, &summary, &options)?;
-    let serving = ServingMembers::find(app, config, saved.recovered()).await?;
+    let serving = ServingMembers::find(app, config, saved.recovered(), &shares, &options).await?;
     let asks = serving.needs_prompt(args.yes);
     app.show_for_review(&(report + OLD_NODES_WARNING + "\n"), asks)?;
     serving.to_text().inspect(|warning| app.print_warning(warning));
@@ -302,12 +302,13 @@ fn open_error(error: PlanError, id: &str) -> CliError {
 }
 
 /// The first id of the domain that the shares belong to.
-fn domain_of(shares: &[Zeroizing<String>]) -> Result<DomainId, CliError> {
+pub(crate) fn domain_of(shares: &[Zeroizing<String>]) -> Result<DomainId, CliError> {
     let share = OperatorShare::from_text(shares.first().map_or("", |text| text));
     Ok(share.map_err(|error| CliError::Usage(error.to_string()))?.domain)
 }
 
-async fn download(
+/// Copies the backup `id`, as far as it is intact.
+pub(crate) async fn download(
     repository: &Repository,
     id: &str,
     domain: DomainId,

@@ -3,24 +3,33 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use conclave_client::ClientError;
+use conclave_input::time::DAY_SECS;
 use conclave_kms::access::{EnrolmentRule, enable_ca_action};
+use conclave_pki::DAYS_MAX;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::CaState;
+use conclave_proto::seal::EnableIssuingCa;
 use conclave_proto::v1::{
     CreateIssuingCaRequest, GetIssuingCaRequest, GetIssuingCaResponse, RetireIssuingCaRequest,
 };
+use conclave_setup::DefaultLifetimes;
 use serde_json::json;
 
 use super::enrolments::Note;
 use crate::app::App;
 use crate::commands::operator::approvals::ApprovalArgs;
 use crate::commands::pki::ca_terms::{
-    CaTermsArgs, describe_enrolment, describe_lifetimes, to_request,
+    CaTermsArgs, describe_enrolment, describe_lifetimes, explain_other_terms, read_chain, to_flags,
+    to_request,
 };
 use crate::error::CliError;
 use crate::files::{self, AtomicFile};
 use crate::output::{lines, or_dash, with_meta};
 use crate::time::{duration, utc};
+
+const UNKNOWN_TERMS_HINT: &str = "The command keeps the present lifetimes, and so must read them, unless \
+    you pass both --client-lifetime and --node-lifetime.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
@@ -33,6 +42,8 @@ pub(crate) enum CaCommand {
         out: PathBuf,
     },
     /// Start or replace the CA, or change its terms. Needs the approval of k operators.
+    ///
+    /// An omitted flag keeps the present term, also that of a retired CA.
     Enable {
         /// The certificate from `conclave pki sign-ca`, followed by any intermediates.
         #[arg(long = "in", value_name = "FILE")]
@@ -75,11 +86,48 @@ async fn request(app: &App, path: &Path) -> Result<(), CliError> {
     let reply = app.wait("generating the key", call).await?;
     file.write(reply.value.request_pem.as_bytes())?;
     file.commit()?;
+    // A role may allow the request alone.
+    let present = fetch_present(app).await.unwrap_or_else(|error| {
+        app.print_warning(&format!("warning: the commands below lack the present terms: {error}"));
+        None
+    });
     app.show(&with_meta(json!({ "request": path }), &reply), |out| {
         let path = path.display();
         writeln!(out, "{path}  goes to the machine with the CA key")?;
-        writeln!(out, "Next, there: conclave pki sign-ca --request {path} --dir DIR")
+        write!(out, "Next, there: conclave pki sign-ca --request {path} --dir DIR")?;
+        writeln!(out, "{}", present.as_ref().map(describe_next_ca).unwrap_or_default())
     })
+}
+
+/// The CA whose terms carry over, active or retired. `None` if the domain has never had one.
+async fn fetch_present(app: &App) -> Result<Option<GetIssuingCaResponse>, CliError> {
+    let client = app.client_without_request_id()?;
+    let call = client.get_issuing_ca(GetIssuingCaRequest {});
+    let ca = app.wait("reading the present terms", call).await?.value;
+    Ok(Some(ca).filter(|ca| !ca.is_in(CaState::Absent)))
+}
+
+/// The flags of `pki sign-ca`, and the commands after it, that keep the terms of `present`.
+fn describe_next_ca(present: &GetIssuingCaResponse) -> String {
+    let nodes = if present.node_lifetime_seconds == 0 { "" } else { " --nodes" };
+    let validity = IssuingChain::parse(&present.chain_pem).map(|chain| chain.validity());
+    let days = validity.map_or(0, |it| (it.end() - it.start()) / i64::from(DAY_SECS));
+    // The end of its root may have cut a shorter CA short.
+    let days = match days > i64::from(DefaultLifetimes::SHORT.issuing_ca_days) {
+        true => format!(" --days {}", days.min(DAYS_MAX.into())),
+        false => String::new(),
+    };
+    let flags = to_flags(&EnableIssuingCa {
+        client_lifetime_seconds: present.client_lifetime_seconds,
+        node_lifetime_seconds: present.node_lifetime_seconds,
+        enrolment: present.enrolment.clone(),
+        ..EnableIssuingCa::default()
+    });
+    format!(
+        "{nodes}{days}\n\
+         Then each of k share holders: conclave operator approve --enable-ca issuing-ca.pem {flags}\n\
+         Then, with an --approval FILE for each: conclave certificate ca enable --in issuing-ca.pem {flags}"
+    )
 }
 
 async fn enable(
@@ -89,10 +137,30 @@ async fn enable(
     approvals: &ApprovalArgs,
 ) -> Result<(), CliError> {
     let client = app.client()?;
-    let (chain, terms) = args.read_terms(path)?;
+    let chain = read_chain(path)?;
+    let omitted = args.omitted_lifetimes();
+    let present = match fetch_present(app).await {
+        Ok(present) => present,
+        Err(CliError::Client(ClientError::Refused(_))) if omitted.is_empty() => None,
+        Err(error @ CliError::Client(ClientError::Refused(_))) => {
+            return Err(CliError::Hinted(Box::new(error), UNKNOWN_TERMS_HINT));
+        }
+        Err(error) => return Err(error),
+    };
+    let terms = args.to_terms(path, &chain, present.as_ref())?;
     let mut request = to_request(app, path, &chain, &terms)?;
     request.approvals = approvals.collect_for(&[enable_ca_action(terms.clone())])?;
-    let reply = app.wait("enabling the CA", client.enable_issuing_ca(request)).await?;
+    let difference = explain_other_terms(path, &terms, &request.approvals);
+    let mut enabled = app.wait("enabling the CA", client.enable_issuing_ca(request)).await;
+    if let (Err(ClientError::Refused(refusal)), Some(difference)) = (&mut enabled, difference) {
+        refusal.message = format!("{}. {difference}", refusal.message);
+    }
+    let reply = enabled?;
+    let kept = if present.is_some() { omitted } else { Vec::new() };
+    let mut in_force = terms.clone();
+    if let (Some(present), true) = (present, terms.enrolment.is_empty()) {
+        in_force.enrolment = present.enrolment;
+    }
     let alone = list_lone_enrolments(app, &terms.enrolment).await;
     let json = json!({
         "enrolment": EnrolmentRule::parse(&terms.enrolment).map(EnrolmentRule::name),
@@ -103,10 +171,18 @@ async fn enable(
         "sha256_fingerprint": hex::encode(chain.fingerprint()),
         "client_lifetime_seconds": terms.client_lifetime_seconds,
         "node_lifetime_seconds": terms.node_lifetime_seconds,
+        "kept": kept,
     });
     app.show(&with_meta(json, &reply), |out| {
         writeln!(out, "The issuing CA is active. It renews {}.", describe_lifetimes(&terms))?;
-        write!(out, "{}\n{}", describe_enrolment(&terms), alone.text)
+        if !kept.is_empty() || in_force != terms {
+            writeln!(
+                out,
+                "The omitted flags have kept the present terms: {}",
+                to_flags(&in_force)
+            )?;
+        }
+        write!(out, "{}\n{}", describe_enrolment(&in_force), alone.text)
     })
 }
 

@@ -4,18 +4,25 @@
 //! uses the saved key. The certificate is written last, and marks a finished enrolment.
 //!
 //! The token of a person is bound to a key in advance, which `--new-key` has saved in the directory.
+//!
+//! A principal can enrol again into its own directory. The new files get the owner and the mode of
+//! the old ones, so a running agent reloads them even if root has enrolled.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
+use conclave_client::settings::tls_files::{beside, previous_path};
 use conclave_client::{Client, ClientError, Endpoint, EnrolmentToken};
 use conclave_crypto::sha256;
 use conclave_input::{Limit, read_text};
 use conclave_kms::certificates::comes_from_token;
 use conclave_pki::issuing::RenewalRequest;
-use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect};
+use conclave_pki::{
+    CertificateRequest, Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect,
+};
 use conclave_platform::Shell;
 use conclave_platform::files::resolve_path;
 use conclave_platform::locks::{open_lock_file, try_lock_file};
@@ -25,7 +32,7 @@ use zeroize::Zeroizing;
 
 use crate::app::App;
 use crate::error::CliError;
-use crate::files::{self, PUBLIC, SECRET};
+use crate::files::{self, AtomicFile, PUBLIC, SECRET};
 use crate::time::{now_secs, utc_secs};
 use crate::tls_files::{check_issued, load_tls};
 
@@ -42,7 +49,8 @@ pub(crate) struct EnrolArgs {
     /// Only make the key, and print its fingerprint for `conclave certificate token --person`.
     #[arg(long, conflicts_with = "token_file")]
     new_key: bool,
-    /// The directory for ca.pem, client.pem, client.key and env; created if missing.
+    /// The directory for ca.pem, client.pem, client.key and env; created if missing. It may have older
+    /// files of the same principal, which the enrolment replaces.
     #[arg(long)]
     dir: PathBuf,
 }
@@ -53,6 +61,9 @@ struct Paths {
     env: PathBuf,
     /// The new key and its request, until the enrolment is finished.
     pending: PathBuf,
+    /// The key and the certificate from before the enrolment, if they had not expired. They may be
+    /// those of another domain, in which the principal has the same name.
+    replaced: PathBuf,
 }
 
 pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
@@ -73,6 +84,7 @@ pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
 
     files::create_private_dir(&args.dir)?;
     let (paths, _lock) = lock_dir(&args.dir, &identity)?;
+    let was_enrolled = paths.tls.cert.exists();
     let enrolled = match load_tls(&paths.tls) {
         Ok(found) if comes_from_token(identity.lineage(), found.identity().lineage()) => found,
         _ => {
@@ -92,19 +104,25 @@ pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
             app.wait("enrolling", enrol(&client, &token, &tls, &paths)).await?
         }
     };
-    // A file that stays is private, and has only a copy of a key in the same directory.
-    let _ = fs::remove_file(&paths.pending);
-    show(app, &identity, enrolled.identity(), &paths)
+    // After a used token, the file may have the key for the next one.
+    if has_key_of(&paths.pending, enrolled.identity()) {
+        // A file that stays is private, and has only a copy of a key in the same directory.
+        let _ = fs::remove_file(&paths.pending);
+    }
+    show(app, &identity, enrolled.identity(), &paths, was_enrolled)
 }
 
 /// A repetition prints the fingerprint of the same key.
 fn prepare_key(app: &App, dir: &Path) -> Result<(), CliError> {
     files::create_private_dir(dir)?;
-    for name in ["client.pem", "client.key", "env"] {
-        files::require_absent(&dir.join(name))?;
+    let old = read_identity(&dir.join("client.pem"));
+    if old.is_none() {
+        for name in ["client.pem", "client.key", "env"] {
+            files::require_absent(&dir.join(name))?;
+        }
     }
     let path = dir.join(PERSON_KEY_FILE);
-    if !path.exists() {
+    if !path.exists() || old.as_ref().is_some_and(|old| has_key_of(&path, old)) {
         save_new_key(&path)?;
     }
     let pending = files::read_pem_text(&path)?;
@@ -114,6 +132,12 @@ fn prepare_key(app: &App, dir: &Path) -> Result<(), CliError> {
     app.show(&json!({ "fingerprint": fingerprint }), |out| {
         writeln!(out, "fingerprint: {fingerprint}")?;
         writeln!(out, "Tell it to the operator who makes your token, and to the second person.")?;
+        if let Some(name) = old.as_ref().map(Identity::name) {
+            writeln!(
+                out,
+                "The directory belongs to {name}, so ask for a token with --replace for that name."
+            )?;
+        }
         writeln!(out, "Then: conclave certificate enrol --in TOKEN --dir {}", dir.display())
     })
 }
@@ -127,6 +151,17 @@ fn save_new_key(path: &Path) -> Result<(), CliError> {
 /// The key and the request in a file of [`save_new_key`].
 fn split_pending(text: &str) -> (&str, &str) {
     text.split_at(text.find(REQUEST_BEGINS).unwrap_or_default())
+}
+
+/// Whether a file of [`save_new_key`] has the key of `certificate`. A missing or damaged file has not.
+fn has_key_of(pending: &Path, certificate: &Identity) -> bool {
+    let Ok(text) = files::read_pem_text(pending) else { return false };
+    CertificateRequest::from_pem(split_pending(&text).1).is_ok_and(|it| it.has_key_of(certificate))
+}
+
+/// The owner of a certificate file, unverified. Without one, the callers refuse to replace the file.
+fn read_identity(path: &Path) -> Option<Identity> {
+    inspect(&files::read_pem_text(path).ok()?).ok()?.into_iter().next()?.identity
 }
 
 fn damaged(pending: &Path) -> CliError {
@@ -146,7 +181,8 @@ fn lock_dir(dir: &Path, token: &Identity) -> Result<(Paths, File), CliError> {
     let [ca, cert, key, env] = ["ca.pem", "client.pem", "client.key", "env"].map(|it| dir.join(it));
     let prepared = Some(dir.join(PERSON_KEY_FILE)).filter(|path| path.exists());
     let pending = prepared.unwrap_or_else(|| dir.join(format!("enrolling-{}.key", token.serial())));
-    Ok((Paths { tls: TlsFiles { ca, cert, key }, env, pending }, lock))
+    let replaced = beside(&key, ".replaced");
+    Ok((Paths { tls: TlsFiles { ca, cert, key }, env, pending, replaced }, lock))
 }
 
 async fn enrol(
@@ -156,14 +192,21 @@ async fn enrol(
     paths: &Paths,
 ) -> Result<TlsMaterial, CliError> {
     let TlsFiles { ca, cert, key } = &paths.tls;
-    files::require_absent(cert)?;
+    let own = token_tls.identity();
+    let is_own = |old: Identity| {
+        old.cluster() == own.cluster() && old.kind() == own.kind() && old.name() == own.name()
+    };
+    let is_again = read_identity(cert).is_some_and(is_own);
     let is_first_attempt = !paths.pending.exists();
-    if is_first_attempt {
-        files::require_absent(key)?;
-        files::require_absent(&paths.env)?;
-    }
-    if !files::read_pem_text(ca).is_ok_and(|found| *found == token.ca_pem) {
-        files::require_absent(ca)?;
+    if !is_again {
+        files::require_absent(cert)?;
+        if is_first_attempt {
+            files::require_absent(key)?;
+            files::require_absent(&paths.env)?;
+        }
+        if !files::read_pem_text(ca).is_ok_and(|found| *found == token.ca_pem) {
+            files::require_absent(ca)?;
+        }
     }
     if is_first_attempt {
         save_new_key(&paths.pending)?;
@@ -187,11 +230,47 @@ async fn enrol(
     };
     let enrolled =
         check_issued(token.ca_pem.as_bytes(), &chain_pem, key_pem.as_bytes(), token_tls)?;
-    files::write_output(Some(ca), token.ca_pem.as_bytes(), PUBLIC)?;
-    files::write_output(Some(&paths.env), env_script(token, &paths.tls).as_bytes(), PUBLIC)?;
-    files::write_output(Some(key), key_pem.as_bytes(), SECRET)?;
-    files::write_output(Some(cert), chain_pem.as_bytes(), PUBLIC)?;
+    if is_again {
+        set_old_pair_aside(paths)?;
+    }
+    let env = env_script(token, &paths.tls);
+    for (path, text, visibility) in [
+        (ca, token.ca_pem, PUBLIC),
+        (&paths.env, env.as_str(), PUBLIC),
+        (key, key_pem, SECRET),
+        (cert, chain_pem.as_str(), PUBLIC),
+    ] {
+        if is_again && path.is_file() {
+            write_like(path, text, path)?;
+        } else {
+            files::write_output(Some(path), text.as_bytes(), visibility)?;
+        }
+    }
     Ok(enrolled)
+}
+
+/// Deletes the pair from before the last renewal, and saves the present one unless it is unusable.
+fn set_old_pair_aside(paths: &Paths) -> Result<(), CliError> {
+    let TlsFiles { cert, key, .. } = &paths.tls;
+    if load_tls(&paths.tls).is_ok() {
+        let [key_pem, chain_pem] = [files::read_pem_text(key)?, files::read_pem_text(cert)?];
+        let pair = Zeroizing::new([key_pem.as_str(), "\n", chain_pem.as_str()].concat());
+        write_like(&paths.replaced, &pair, key)?;
+    }
+    let previous = previous_path(key);
+    match fs::remove_file(&previous) {
+        Err(source) if source.kind() != ErrorKind::NotFound => {
+            Err(CliError::File { verb: "delete", path: previous, source })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Writes a file with the owner and the mode of `model`.
+fn write_like(path: &Path, text: &str, model: &Path) -> Result<(), CliError> {
+    let mut file = AtomicFile::create(path, SECRET)?;
+    file.write(text.as_bytes())?;
+    file.commit_like(model)
 }
 
 fn env_script(token: &EnrolmentToken<'_>, tls: &TlsFiles) -> String {
@@ -206,7 +285,13 @@ fn env_script(token: &EnrolmentToken<'_>, tls: &TlsFiles) -> String {
     .concat()
 }
 
-fn show(app: &App, token: &Identity, enrolled: &Identity, paths: &Paths) -> Result<(), CliError> {
+fn show(
+    app: &App,
+    token: &Identity,
+    enrolled: &Identity,
+    paths: &Paths,
+    was_enrolled: bool,
+) -> Result<(), CliError> {
     let (name, end) = (enrolled.name(), utc_secs(enrolled.not_after()));
     let json = json!({
         "name": name,
@@ -227,6 +312,16 @@ fn show(app: &App, token: &Identity, enrolled: &Identity, paths: &Paths) -> Resu
             ),
         };
         writeln!(out, "{name} is enrolled, with a certificate until {end}. {fate}")?;
+        if was_enrolled {
+            writeln!(
+                out,
+                "A running agent loads the new files within seconds. If it has its own copy of {}, compare the two.",
+                paths.env.display()
+            )?;
+        }
+        if paths.replaced.exists() {
+            writeln!(out, "{} has the old key; delete it once the new one works.", paths.replaced.display())?;
+        }
         writeln!(out, "Next: {}", Shell::NATIVE.load_command(&paths.env))?;
         writeln!(out, "Then keep `conclave agent` or `conclave certificate renew --watch` running.")
     })

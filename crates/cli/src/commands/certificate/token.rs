@@ -30,10 +30,10 @@ pub(crate) struct TokenArgs {
     /// A role from `conclave role list`; repeat for several.
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Replace the credentials of the existing principal NAME, which is no operator, approver or
-    /// marked person.
+    /// Replace the credentials of the existing principal NAME, which is no approver. A marked
+    /// person needs --person too, and an operator must be a marked person.
     ///
-    /// Always needs a second person. The principal keeps its roles, its tags and its second factor.
+    /// Always needs a second person. The principal keeps its roles, tags, grants, mark and second factor.
     /// The use of the token revokes its other certificates, deletes its access keys and approval
     /// requests, and ends its temporary roles.
     #[arg(long, conflicts_with = "roles")]
@@ -41,8 +41,9 @@ pub(crate) struct TokenArgs {
     /// Enrol a marked person, who has got this fingerprint from `conclave certificate enrol --new-key`.
     ///
     /// The token then works only for that key. Always needs a second person, who confirms the fingerprint.
-    /// The terms of the issuing CA must name people.
-    #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint, conflicts_with = "replace")]
+    /// The terms of the issuing CA must name people. With --replace, a colleague comes back under their
+    /// own name, and the terms must allow `replacements`.
+    #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint)]
     person: Option<[u8; 32]>,
     /// Let up to this many machines enrol as NAME, which is no operator, approver or marked person.
     ///
@@ -52,7 +53,8 @@ pub(crate) struct TokenArgs {
     machines: Option<u32>,
     /// You are the last marked person of your team, so a marked operator of the first account approves.
     ///
-    /// Needs --person, and the terms of the issuing CA must allow `successors`.
+    /// Needs --person, and the terms of the issuing CA must allow `successors`. With --replace, first
+    /// revoke the certificates of NAME that are still valid.
     #[arg(long, requires = "person")]
     successor: bool,
     /// The lifetime of the token, at most 7d.
@@ -68,7 +70,9 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     let name = args.name.to_string();
     let path = args.out.unwrap_or_else(|| format!("{name}.token").into());
     let file = TokenFile::create(app, &path)?;
-    if args.machines.is_some() || args.successor {
+    if args.replace && args.person.is_some() {
+        require_feature(app, Feature::ReplacedPeople).await?;
+    } else if args.machines.is_some() || args.successor {
         require_feature(app, Feature::TokenKinds).await?;
     } else if args.person.is_some() {
         require_feature(app, Feature::MarkedPeople).await?;
@@ -119,7 +123,12 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
             out,
             "Keep the file secret. To withdraw it: conclave certificate revoke {serial}"
         )?;
-        writeln!(out, "Next, on the new machine: conclave certificate enrol --in {path} --dir DIR")
+        let place = match args.person {
+            Some(_) => "in the directory with that key",
+            None if args.replace => "on the client's machine",
+            None => "on the new machine",
+        };
+        writeln!(out, "Next, {place}: conclave certificate enrol --in {path} --dir DIR")
     })?;
     if !extend && others.json.as_array().is_some_and(|tokens| !tokens.is_empty()) {
         app.print_warning(&format!(

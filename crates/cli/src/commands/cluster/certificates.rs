@@ -5,19 +5,21 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use conclave_input::time::DAY_SECS;
 use conclave_pki::{
-    CertificateAuthority, CertificateRequest, IdentityKind, PrincipalName, PrivateKeyPem,
-    RegionName, create_ca, is_for_host, verify_certificate, write_private,
+    CertificateAuthority, CertificateRequest, DAYS_MAX, Identity, IdentityKind, MaterialError,
+    PrincipalName, PrivateKeyPem, RegionName, create_ca, inspect, is_for_host, verify_certificate,
+    write_private,
 };
-use conclave_setup::Node;
+use conclave_setup::{MONITOR, Node};
 
 use crate::commands::cluster_workspace::{Workspace, refuse};
-use crate::{error::CliError, files};
+use crate::{error::CliError, files, time::now_secs};
 
 /// As for `conclave pki init`.
-pub(super) const CA_DAYS: u32 = 3650;
+pub(super) const CA_DAYS: u32 = DAYS_MAX;
 
 /// A file to write. The command writes nothing until all inputs have passed their checks.
 pub(super) struct NewFile {
@@ -69,6 +71,13 @@ pub(super) struct CertificateFolder<'a> {
     pub(super) key_dir: &'a Path,
     /// The validity period of new certificates.
     pub(super) days: u32,
+    /// Whether a new client's certificate may outlast `days`; see [`Self::client_days`].
+    pub(super) extends_clients: bool,
+    /// Whether an expired certificate still fits, if this machine cannot replace it. Its owner may
+    /// have renewed it.
+    pub(super) keeps_expired: bool,
+    /// The files of the certificates that have expired, and stay.
+    pub(super) expired: Vec<PathBuf>,
     now: SystemTime,
     /// Requests as PEM, by name. They take the place of the files `NAME.csr`.
     pub(super) requests: BTreeMap<String, String>,
@@ -97,20 +106,7 @@ impl<'a> CertificateFolder<'a> {
             )));
         }
         let ca_pem = files::read_pem_text(&path)?.to_string();
-        let now = SystemTime::now();
-        Ok(Self {
-            workspace,
-            dir,
-            key_dir: dir,
-            days,
-            now,
-            requests: BTreeMap::new(),
-            more_hosts: Vec::new(),
-            ca_pem,
-            ca: None,
-            new_files: Vec::new(),
-            provided: Vec::new(),
-        })
+        Ok(Self::new(workspace, dir, days, ca_pem))
     }
 
     /// Like [`Self::open`], with a new CA.
@@ -134,19 +130,26 @@ impl<'a> CertificateFolder<'a> {
             NewFile::private(key, "the CA key: keep it offline", issued.key_pem),
             NewFile::public(cert, "the CA certificate, for every client", ca_pem.clone()),
         ];
-        Ok(Self {
+        Ok(Self { now, ca, new_files, ..Self::new(workspace, dir, days, ca_pem) })
+    }
+
+    fn new(workspace: &'a Workspace, dir: &'a Path, days: u32, ca_pem: String) -> Self {
+        Self {
             workspace,
             dir,
             key_dir: dir,
             days,
-            now,
+            extends_clients: true,
+            keeps_expired: false,
+            expired: Vec::new(),
+            now: SystemTime::now(),
             requests: BTreeMap::new(),
             more_hosts: Vec::new(),
             ca_pem,
-            ca,
-            new_files,
+            ca: None,
+            new_files: Vec::new(),
             provided: Vec::new(),
-        })
+        }
     }
 
     /// The certificate of `node` as PEM. The node's key is never made here.
@@ -192,7 +195,9 @@ impl<'a> CertificateFolder<'a> {
             }
             Err(mismatch) => mismatch,
         };
-        let (days, now, key) = (self.days, self.now, self.dir.join(format!("{name}.key")));
+        let days = self.client_days(name);
+        let now = self.now;
+        let key = self.dir.join(format!("{name}.key"));
         let pem = match &subject.request {
             Some(request) => self.load_ca(&mismatch)?.sign_client(client, days, now, request)?,
             None if key.exists() || self.certificate_path(name).exists() => {
@@ -216,7 +221,7 @@ impl<'a> CertificateFolder<'a> {
     pub(super) fn check_keys_differ(&self) -> Result<(), CliError> {
         let mut identities = Vec::new();
         for (name, pem) in &self.provided {
-            let identity = verify_certificate(self.ca_pem.as_bytes(), pem.as_bytes(), self.now)?;
+            let identity = self.verify_despite_expiry(pem)?;
             identities.push((name, identity));
         }
         for (name, _) in &identities {
@@ -234,6 +239,27 @@ impl<'a> CertificateFolder<'a> {
 
     pub(super) fn request_path(&self, name: &str) -> PathBuf {
         self.workspace.beside(format!("{name}.csr"))
+    }
+
+    /// The validity period of a client's new certificate, which ends with the root at the latest.
+    ///
+    /// Under a root that outlasts the issuing CA, a first certificate lasts as long as a renewed one,
+    /// and so allows the same absence. Prometheus never renews, and gets the issuing CA's lifetime.
+    fn client_days(&self, name: &str) -> u32 {
+        let roots = inspect(&self.ca_pem).unwrap_or_default();
+        let Some(root_end) = roots.iter().map(|root| root.not_after).max() else {
+            return self.days;
+        };
+        let root_days = u32::try_from((root_end - now_secs()) / i64::from(DAY_SECS)).unwrap_or(0);
+        let terms = &self.workspace.description.terms;
+        let issuing_ca_days = terms.defaults().issuing_ca_days;
+        let days_min = match &terms.issuing_ca {
+            Some(_) if !self.extends_clients || root_days < issuing_ca_days => 0,
+            Some(_) if name == MONITOR => issuing_ca_days,
+            Some(ca) => ca.client_lifetime_seconds / DAY_SECS,
+            None => 0,
+        };
+        self.days.max(days_min).min(root_days.max(1))
     }
 
     fn certificate_path(&self, name: &str) -> PathBuf {
@@ -259,21 +285,40 @@ impl<'a> CertificateFolder<'a> {
     }
 
     /// The existing certificate of `subject`, or the reason why a new certificate is needed.
-    fn find(&self, subject: &Subject<'_>) -> Result<Result<String, String>, CliError> {
+    fn find(&mut self, subject: &Subject<'_>) -> Result<Result<String, String>, CliError> {
         let path = self.certificate_path(subject.name);
         if !path.exists() {
             return Ok(Err(format!("{} is missing", path.display())));
         }
         let pem = files::read_pem_text(&path)?.to_string();
-        Ok(match self.check_fits(&pem, subject) {
+        let can_replace = subject.request.is_some() && self.key_dir.join("ca.key").exists();
+        let verified = match verify_certificate(self.ca_pem.as_bytes(), pem.as_bytes(), self.now) {
+            Err(MaterialError::Expired { .. }) if self.keeps_expired && !can_replace => {
+                self.expired.push(path.clone());
+                self.verify_despite_expiry(&pem)
+            }
+            verified => verified,
+        };
+        let identity = verified.map_err(|error| error.to_string());
+        Ok(match identity.and_then(|identity| self.check_fits(&identity, subject)) {
             Ok(()) => Ok(pem),
             Err(reason) => Err(format!("{} does not fit: {reason}", path.display())),
         })
     }
 
-    fn check_fits(&self, pem: &str, subject: &Subject<'_>) -> Result<(), String> {
-        let identity = verify_certificate(self.ca_pem.as_bytes(), pem.as_bytes(), self.now)
-            .map_err(|error| error.to_string())?;
+    /// Verifies an expired certificate at its last second.
+    fn verify_despite_expiry(&self, pem: &str) -> Result<Identity, MaterialError> {
+        let verify_at = |time| verify_certificate(self.ca_pem.as_bytes(), pem.as_bytes(), time);
+        match verify_at(self.now) {
+            Err(MaterialError::Expired { identity, .. }) => {
+                let end = Duration::from_secs(identity.not_after().unsigned_abs());
+                verify_at(self.now.min(SystemTime::UNIX_EPOCH + end))
+            }
+            verified => verified,
+        }
+    }
+
+    fn check_fits(&self, identity: &Identity, subject: &Subject<'_>) -> Result<(), String> {
         let Subject { kind, name, region, hosts, request } = subject;
         if identity.cluster() != &self.workspace.description.cluster
             || identity.kind() != *kind
@@ -286,10 +331,10 @@ impl<'a> CertificateFolder<'a> {
                 [identity.region(), *region].map(|it| it.map_or("none", AsRef::as_ref));
             return Err(format!("its region is {found}, but the description says {wanted}"));
         }
-        if let Some(host) = hosts.iter().find(|host| !is_for_host(&identity, host)) {
+        if let Some(host) = hosts.iter().find(|host| !is_for_host(identity, host)) {
             return Err(format!("the certificate lacks the host {host}"));
         }
-        if request.as_ref().is_some_and(|request| !request.has_key_of(&identity)) {
+        if request.as_ref().is_some_and(|request| !request.has_key_of(identity)) {
             return Err(format!("the request {name}.csr has another key"));
         }
         Ok(())

@@ -7,8 +7,8 @@ use clap::Args;
 use conclave_pki::{DAYS_MAX, PrincipalName};
 use conclave_server::{Config, ConfigError};
 use conclave_setup::{
-    MONITOR, SetupFile, check_archive, haproxy_config, node_config, prometheus_config, review,
-    review_edits,
+    Description, MONITOR, SetupFile, check_archive, haproxy_config, node_config, prometheus_config,
+    review, review_edits,
 };
 use serde_json::json;
 
@@ -21,6 +21,9 @@ use crate::{app::App, error::CliError, files, output::printable};
 pub(super) const START_CODES_FILE: &str = "start-codes";
 /// The validity period of the certificates of nodes and clients.
 pub(super) const DAYS_DEFAULT: u32 = 365;
+const STAND_IN_HINT: &str = "If the nodes renew their certificates, the share holders can stand in for the CA. \
+    Move the node's old certificate away, and begin with `conclave pki issue node NAME --dir pki --request NAME.csr \
+    --host HOST --save-change NAME.json`.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigureArgs {
@@ -34,9 +37,10 @@ pub(crate) struct ConfigureArgs {
     /// Create the CA, as `conclave pki init` does.
     #[arg(long)]
     new_ca: bool,
-    /// The validity period of new certificates.
-    #[arg(long, default_value_t = DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
-    days: u32,
+    /// The validity period of new certificates; 365 by default. In a new cluster with an issuing CA,
+    /// clients get at least its client lifetime by default, and Prometheus the lifetime of that CA.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
+    days: Option<u32>,
 }
 
 pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
@@ -49,14 +53,23 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     if initial.is_none() {
         warnings.extend(workspace.read_issuers()?.into_iter().flat_map(|issuer| issuer.warnings));
     }
-    if let Some(initial) = initial {
-        warnings.extend(review_edits(&initial, description));
+    if let Some(initial) = &initial {
+        warnings.extend(review_edits(initial, description));
     }
+    let is_initialized = initial.is_some() && !args.new_ca;
 
     let pki = args.pki.clone().unwrap_or_else(|| workspace.beside("pki"));
+    let days = args.days.unwrap_or(DAYS_DEFAULT);
     let mut folder = match args.new_ca {
-        true => CertificateFolder::create(&workspace, &pki, args.days)?,
-        false => CertificateFolder::open(&workspace, &pki, args.days)?,
+        true => CertificateFolder::create(&workspace, &pki, days)?,
+        false => CertificateFolder::open(&workspace, &pki, days)?,
+    };
+    folder.extends_clients = args.days.is_none();
+    folder.keeps_expired = true;
+    let can_stand_in = is_initialized && !pki.join("ca.key").exists();
+    let hint = |error: CliError| match can_stand_in {
+        true => CliError::Hinted(Box::new(error), STAND_IN_HINT),
+        false => error,
     };
     let mut generated = Vec::new();
     for node in &description.nodes {
@@ -64,13 +77,36 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
         let setup = SetupFile {
             node: name.clone(),
             config: node_config(description, node),
-            certificate: folder.provide_node(node)?,
+            certificate: folder.provide_node(node).map_err(hint)?,
             ca: folder.ca_pem.clone(),
         };
         let text = setup.to_text().map_err(|it| CliError::Usage(format!("node {name}: {it}")))?;
         let path = workspace.setup_dir().join(format!("{name}.setup"));
         generated.push(NewFile::public(path, format!("for {}", node.address), text));
     }
+    // After `operator init`, clients renew or enrol, so their files here say nothing.
+    if !is_initialized {
+        provide_clients(&mut folder, description)?;
+    }
+    folder.check_keys_differ()?;
+    warnings.extend(folder.expired.iter().map(|path| {
+        format!(
+            "{} has expired. That is harmless if its owner has renewed it, but a new disk or a new machine needs a new certificate",
+            path.display()
+        )
+    }));
+    generated.extend(tool_files(&workspace, &pki, &description.operator, "")?);
+
+    let mut written = folder.new_files;
+    written.extend(generated);
+    written.iter().try_for_each(NewFile::write)?;
+    report(app, &written, &warnings)
+}
+
+fn provide_clients(
+    folder: &mut CertificateFolder<'_>,
+    description: &Description,
+) -> Result<(), CliError> {
     folder.provide_client(&description.operator)?;
     for client in &description.clients {
         folder.provide_client(&client.name)?;
@@ -82,13 +118,7 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     if folder.request_path(MONITOR).exists() {
         folder.provide_client(&MONITOR.parse()?)?;
     }
-    folder.check_keys_differ()?;
-    generated.extend(tool_files(&workspace, &pki, &description.operator, "")?);
-
-    let mut written = folder.new_files;
-    written.extend(generated);
-    written.iter().try_for_each(NewFile::write)?;
-    report(app, &written, &warnings)
+    Ok(())
 }
 
 /// Passes the configuration of each node through the server's parser. Returns the warnings.

@@ -10,7 +10,9 @@ use clap::Args;
 use conclave_backup::Location;
 use conclave_input::{Input, Limit};
 use conclave_pki::domain::DomainId;
-use conclave_pki::{IdentityKind, MaterialError, TlsMaterial, read_private};
+use conclave_pki::{
+    CertificateSummary, IdentityKind, MaterialError, TlsMaterial, inspect, read_private,
+};
 use conclave_server::Config;
 use conclave_setup::{
     SETUP_BYTES_MAX, SetupFile, differing_settings, read_domain_id, with_domain_id,
@@ -20,7 +22,7 @@ use tempfile::NamedTempFile;
 
 use super::machine::{Machine, MachineArgs, failed};
 use crate::commands::cluster_workspace::refuse;
-use crate::{app::App, error::CliError, files, output::printable};
+use crate::{app::App, error::CliError, files, output::printable, time::now_secs};
 
 pub(super) const CONFIG_FILE: &str = "conclave.toml";
 
@@ -76,15 +78,22 @@ pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
     let text = Input::open_or_stdin(args.file.as_deref())?.text(limit)?;
     let setup = SetupFile::parse(text.as_bytes()).map_err(|error| refuse(source, error))?;
     let machine = Machine::open(&args.machine)?;
-    let key_check = check_key(&machine, &setup);
+    let key_check = check_key(&machine, &setup, &setup.certificate);
+    let installed = read_if_present(&machine.path(&format!("{}.pem", setup.node)))?;
+    let kept = installed.filter(|it| *it != setup.certificate && is_better(&machine, &setup, it));
+    let keeps_certificate = kept.is_some();
 
     let SetupFile { node, config, certificate, ca } = setup;
     let ca = FileUpdate::new(machine.path("ca.pem"), ca)?;
+    let certificate = kept.unwrap_or(certificate);
+    let expired = summarize(&certificate).filter(has_expired);
     let certificate = FileUpdate::new(machine.path(&format!("{node}.pem")), certificate)?;
     let mut config = FileUpdate::new(machine.path(CONFIG_FILE), config)?;
     // A node that renews its certificate outlives the installed one, which the last check allows for.
-    if ca.differs() || certificate.differs() {
-        key_check?;
+    match key_check {
+        Err(CliError::Material(MaterialError::Expired { .. })) if expired.is_some() => {}
+        checked if certificate.differs() || (ca.differs() && !keeps_certificate) => checked?,
+        _ => {}
     }
     keep_domain_id(&mut config)?;
 
@@ -98,6 +107,10 @@ pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
         is_member |= has_domain(data_dir)?;
     }
 
+    if let Some(expired) = expired.filter(|_| !is_member) {
+        return Err(refuse_expired(node.as_ref(), &expired));
+    }
+
     let updates: Vec<_> =
         [&ca, &certificate, &config].into_iter().filter(|it| it.differs()).collect();
     if is_member && !args.replace && !updates.is_empty() {
@@ -108,9 +121,15 @@ pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
     updates.iter().try_for_each(|update| update.apply(&machine))?;
 
     let paths: Vec<_> = updates.iter().map(|update| &update.path).collect();
-    let json = json!({ "node": node.as_ref(), "files": paths, "warnings": warnings });
+    let json = json!({ "node": node.as_ref(), "files": paths, "keeps_certificate": keeps_certificate, "warnings": warnings });
     app.show(&json, |out| {
         warnings.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
+        if keeps_certificate {
+            writeln!(
+                out,
+                "{node}: keeps its certificate, because the one in the setup file is outdated"
+            )?;
+        }
         let path = config.path.display();
         match (updates.is_empty(), is_member) {
             (true, _) => writeln!(out, "{node}: {path} and the certificates are up to date"),
@@ -142,9 +161,49 @@ pub(super) fn set_domain_id(app: &App, args: &SetDomainIdArgs) -> Result<(), Cli
     })
 }
 
-/// Checks that the certificate is valid, and belongs to the key on this machine.
-fn check_key(machine: &Machine, setup: &SetupFile) -> Result<(), CliError> {
-    let SetupFile { node, certificate, ca, .. } = setup;
+/// Whether the certificate on the machine beats that in the setup file. The operator's directory may
+/// lack a certificate that was issued elsewhere.
+fn is_better(machine: &Machine, setup: &SetupFile, installed_pem: &str) -> bool {
+    let (Some(installed), Some(offered)) =
+        (summarize(installed_pem), summarize(&setup.certificate))
+    else {
+        return false;
+    };
+    let region = |it: &CertificateSummary| it.identity.as_ref()?.region().cloned();
+    let is_newer = installed.not_before > offered.not_before
+        && region(&installed) == region(&offered)
+        && offered.hosts.iter().all(|host| installed.hosts.contains(host));
+    has_expired(&offered) || (is_newer && check_key(machine, setup, installed_pem).is_ok())
+}
+
+/// The first certificate of a chain. `None` if it is damaged, which [`check_key`] explains.
+fn summarize(chain_pem: &str) -> Option<CertificateSummary> {
+    inspect(chain_pem).ok()?.into_iter().next()
+}
+
+fn has_expired(certificate: &CertificateSummary) -> bool {
+    certificate.not_after < now_secs()
+}
+
+/// The error for a node that has neither a valid certificate nor a renewed one.
+fn refuse_expired(node: &str, expired: &CertificateSummary) -> CliError {
+    let mut flags: Vec<_> = expired.hosts.iter().map(|host| format!("--host {host}")).collect();
+    let region = expired.identity.as_ref().and_then(|it| it.region());
+    flags.extend(region.map(|region| format!("--region {region}")));
+    let flags = printable(&flags.join(" "));
+    CliError::NotDone(format!(
+        "the certificate of {node} has expired, and this machine has no other. Nothing was changed.\n\
+         Save the output of `conclave cluster request {node}` as {node}.csr beside the description, move pki/{node}.pem away, and run there:\n  \
+         conclave pki issue node {node} --dir pki --request {node}.csr {flags} --save-change {node}.json\n\
+         The share holders then approve the certificate. With ca.key in pki, leave --save-change out. For a restore, pass --from BACKUPS \
+         and --share-file in its place.\n\
+         Then repeat `conclave cluster configure` and this command"
+    ))
+}
+
+/// Checks that `certificate` is valid under the CA of `setup`, and belongs to the key on this machine.
+fn check_key(machine: &Machine, setup: &SetupFile, certificate: &str) -> Result<(), CliError> {
+    let SetupFile { node, ca, .. } = setup;
     let path = machine.path(&format!("{node}.key"));
     let shown = path.display();
     if !path.exists() {

@@ -35,7 +35,8 @@ pub(crate) enum ClusterCommand {
     /// password. The command checks all machines before it changes any. After an interruption, repeat it.
     ///
     /// A new cluster leaves the directory `safe`, with the CA's key and the operator shares. A later run
-    /// applies new settings, nodes, clients and agents, but never removes anything.
+    /// applies new settings, nodes, clients and agents, repairs nodes, and renews your certificate, but never
+    /// removes anything. Without the CA's key, share holders approve certificates of the issuing CA.
     Up(UpArgs),
     /// The part of `up` that runs on each machine. Its messages are no stable interface.
     #[command(hide = true)]
@@ -48,8 +49,11 @@ pub(crate) enum ClusterCommand {
     ///
     /// The directory `setup` beside the description also gets the variables for the command line, and
     /// configurations for Prometheus and HAProxy. A second run keeps the certificates that still fit.
+    /// After `operator init`, the command ignores clients, and needs no CA key to change a setting.
     Configure(ConfigureArgs),
     /// On a node's machine: check a setup file, and install the configuration and the certificates.
+    ///
+    /// The node keeps its certificate if the one in the setup file is older or has expired.
     Install(InstallArgs),
     /// On a node's machine: add the domain id to the configuration, so that the node joins no other cluster.
     SetDomainId(SetDomainIdArgs),

@@ -27,6 +27,10 @@ impl ChangeArgs {
         self.save_change.is_some() || self.operators.is_given()
     }
 
+    pub(crate) fn operators(&self) -> &ApprovalArgs {
+        &self.operators
+    }
+
     /// The approvals for the request. `None` if the command only saves the change.
     pub(crate) fn collect_or_save(
         &self,

@@ -4,8 +4,9 @@
 //! Each operator holds a Shamir share, the *operator share*. These actions need the approvals of k
 //! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
 //! protection of the node's own share on disk) or its region, changing the allowed regions,
-//! loosening a residency rule, adding or removing a link, enabling an issuing CA, widening workload
-//! identity, and giving a temporary role without approvers.
+//! loosening a residency rule, adding or removing a link, enabling an issuing CA, issuing a
+//! certificate without the offline CA, widening workload identity, and giving a temporary role without
+//! approvers.
 //!
 //! Each operator runs `conclave operator approve`
 //! and gives the output to the person who runs the action. That person may also sign with share
@@ -72,6 +73,10 @@ impl ApprovalArgs {
         !self.share_files.is_empty()
     }
 
+    pub(crate) fn share_files(&self) -> &[PathBuf] {
+        &self.share_files
+    }
+
     /// Signs `actions` with each share file, and appends the approvals from the approval files.
     pub(crate) fn collect_for(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
         let mut approvals = Vec::new();
@@ -79,6 +84,13 @@ impl ApprovalArgs {
             let share = parse_share(file)?;
             approvals.extend(actions.iter().map(|action| sign(action, &share, Hours::DEFAULT)));
         }
+        approvals.extend(self.read_approvals()?);
+        Ok(approvals)
+    }
+
+    /// The approvals from the approval files alone.
+    pub(crate) fn read_approvals(&self) -> Result<Vec<SignedApproval>, CliError> {
+        let mut approvals = Vec::new();
         for file in &self.approvals {
             approvals.extend(read(file)?);
         }
@@ -166,8 +178,8 @@ pub(crate) struct ApproveArgs {
     /// Approve the change of residency rules in this file, from `conclave apply --save-change`.
     #[arg(long, value_name = "FILE", group = "action")]
     residency_change: Option<PathBuf>,
-    /// Approve the issuer, the trust or the policies in this file, from --save-change of
-    /// `conclave issuer` or `conclave role`.
+    /// Approve the certificate, the issuer, the trust or the policies in this file, from --save-change
+    /// of `conclave pki issue`, `conclave issuer` or `conclave role`.
     #[arg(long, value_name = "FILE", group = "action")]
     identity_change: Option<PathBuf>,
 
@@ -376,9 +388,10 @@ fn change_residency(app: &App, file: &Path) -> Result<Action, CliError> {
     Ok(change.to_action())
 }
 
-/// The action of widening workload identity. Shows the change that the operator is about to sign.
+/// The action of issuing a certificate, or of widening workload identity. Shows the change that the
+/// operator is about to sign.
 fn change_identity(app: &App, file: &Path) -> Result<Action, CliError> {
-    let hint = "give a file from --save-change of `conclave issuer` or `conclave role`";
+    let hint = "give a file from --save-change of `conclave pki issue`, `conclave issuer` or `conclave role`";
     let limit =
         Limit::new("a change of workload identity", IDENTITY_CHANGE_BYTES_MAX).with_hint(hint);
     let text = read_text(file, limit)?;
@@ -402,7 +415,7 @@ pub(crate) fn sign(action: &Action, share: &OperatorShare, hours: Hours) -> Sign
 }
 
 /// Reads at least one approval.
-fn read(file: &Path) -> Result<Vec<SignedApproval>, CliError> {
+pub(crate) fn read(file: &Path) -> Result<Vec<SignedApproval>, CliError> {
     let text = read_text(file, Limit::new("approvals", APPROVAL_BYTES_MAX).with_hint(HINT))?;
     let text = json_field(&text, &["approval"]).unwrap_or_else(|| text.to_string());
     let refused = |problem: &str| {

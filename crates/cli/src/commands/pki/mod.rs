@@ -1,4 +1,5 @@
-//! `conclave pki`: creates the cluster's CA and issues certificates. All commands work offline.
+//! `conclave pki`: the cluster's CA, requests and certificate files. These commands work offline;
+//! `pki issue` may need a cluster or a backup, and is in `issue`.
 
 pub(crate) mod ca_terms;
 
@@ -7,12 +8,15 @@ use std::{
     time::SystemTime,
 };
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
+use conclave_input::time::DAY_SECS;
 use conclave_pki::{
     BundleError, CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName,
-    DAYS_MAX, IssueError, PEM_ADVICE, PrincipalName, PrivateKeyPem, RegionName, bundle_cas,
-    count_unread_certificates, create_ca, create_request, inspect, write_private, write_public,
+    DAYS_MAX, InspectError, IssueError, PEM_ADVICE, PemContent, PrincipalName, PrivateKeyPem,
+    bundle_cas, count_unread_certificates, create_ca, create_request, inspect, write_private,
+    write_public,
 };
+use conclave_setup::DefaultLifetimes;
 use serde_json::{Value, json};
 
 use crate::{
@@ -23,14 +27,11 @@ use crate::{
     time::{DAY, count_of, utc_secs},
 };
 
-const CA_CERT: &str = "ca.pem";
-const CA_KEY: &str = "ca.key";
-
-/// Five years, unless the root ends earlier.
-const ISSUING_CA_DAYS_DEFAULT: u32 = 1825;
+pub(super) const CA_CERT: &str = "ca.pem";
+pub(super) const CA_KEY: &str = "ca.key";
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum PkiCommand {
+pub(crate) enum OfflineCommand {
     /// Create the CA of a cluster: ca.pem and ca.key.
     Init(InitArgs),
     /// Generate a private key and a certificate request: NAME.key and NAME.csr.
@@ -43,8 +44,6 @@ pub(crate) enum PkiCommand {
         #[arg(long, default_value = ".")]
         dir: PathBuf,
     },
-    /// Issue a certificate: NAME.pem, and NAME.key unless a request is given.
-    Issue(IssueArgs),
     /// Sign the request of `conclave certificate ca request`, for the issuing CA of a domain.
     SignCa(SignCaArgs),
     /// Write the CA certificate again, with room for an issuing CA that renews nodes.
@@ -60,7 +59,7 @@ pub(crate) enum PkiCommand {
     },
     /// Combine several CA certificates of a cluster, to trust all of them during a CA rotation.
     Bundle(BundleArgs),
-    /// Show the contents of a certificate file, without verification.
+    /// Show the contents of a certificate file without verification, or the fingerprint of a request.
     Inspect {
         /// A PEM file.
         #[arg(long = "in", value_name = "FILE")]
@@ -77,35 +76,7 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     dir: PathBuf,
     /// The validity period of the CA.
-    #[arg(long, default_value_t = 3650, value_parser = days())]
-    days: u32,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct IssueArgs {
-    /// The type of certificate: clients call the API, nodes serve the API.
-    #[arg(value_enum)]
-    kind: IssueKind,
-    /// The client's or node's name.
-    name: String,
-    /// The directory with ca.pem and ca.key.
-    #[arg(long)]
-    dir: PathBuf,
-    /// The directory to write to; the directory of the CA by default.
-    #[arg(long, value_name = "DIR")]
-    out: Option<PathBuf>,
-    /// A certificate request from `conclave pki request`.
-    #[arg(long, value_name = "FILE")]
-    request: Option<PathBuf>,
-    /// A DNS name or address that clients reach the node by; repeat for several.
-    #[arg(long = "host", value_name = "HOST")]
-    hosts: Vec<String>,
-    /// The region of the node, for policies, the audit log and the status. A request cannot choose
-    /// the region.
-    #[arg(long)]
-    region: Option<RegionName>,
-    /// The validity period of the certificate.
-    #[arg(long, default_value_t = 365, value_parser = days())]
+    #[arg(long, default_value_t = DAYS_MAX, value_parser = days())]
     days: u32,
 }
 
@@ -124,9 +95,9 @@ pub(crate) struct SignCaArgs {
     /// without the domain id.
     #[arg(long)]
     nodes: bool,
-    /// The validity period of the issuing CA; by default 1825, or as long as the root allows.
-    #[arg(long, value_parser = days())]
-    days: Option<u32>,
+    /// The validity period of the issuing CA, which ends with the root at the latest. Eleven years are 4018.
+    #[arg(long, default_value_t = DefaultLifetimes::SHORT.issuing_ca_days, value_parser = days())]
+    days: u32,
 }
 
 #[derive(Debug, Args)]
@@ -139,21 +110,14 @@ pub(crate) struct BundleArgs {
     out: PathBuf,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum IssueKind {
-    Client,
-    Node,
-}
-
-pub(crate) fn run(app: &App, command: PkiCommand) -> Result<(), CliError> {
+pub(crate) fn run(app: &App, command: OfflineCommand) -> Result<(), CliError> {
     match command {
-        PkiCommand::Init(args) => init(app, &args),
-        PkiCommand::Request { name, dir } => request(app, &name, &dir),
-        PkiCommand::Issue(args) => issue(app, args),
-        PkiCommand::SignCa(args) => sign_ca(app, &args),
-        PkiCommand::ReissueCa { dir, out } => reissue_ca(app, &dir, &out),
-        PkiCommand::Bundle(args) => bundle(app, &args),
-        PkiCommand::Inspect { file } => show(app, &file),
+        OfflineCommand::Init(args) => init(app, &args),
+        OfflineCommand::Request { name, dir } => request(app, &name, &dir),
+        OfflineCommand::SignCa(args) => sign_ca(app, &args),
+        OfflineCommand::ReissueCa { dir, out } => reissue_ca(app, &dir, &out),
+        OfflineCommand::Bundle(args) => bundle(app, &args),
+        OfflineCommand::Inspect { file } => show(app, &file),
     }
 }
 
@@ -187,97 +151,58 @@ fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
     let _: PrincipalName = name.parse()?;
     files::create_private_dir(dir)?;
     let requested = create_request()?;
+    let key_sha256 = CertificateRequest::from_pem(&requested.request_pem)?.key_sha256();
     let (csr, key) = (dir.join(format!("{name}.csr")), dir.join(format!("{name}.key")));
     write_pair(&requested.request_pem, &requested.key_pem, &csr, &key)?;
-    app.show(&json!({ "request": csr, "key": key }), |out| {
+    app.show(&json!({ "request": csr, "key": key, "key_sha256": key_sha256 }), |out| {
         writeln!(out, "{}  stays on this machine", key.display())?;
-        writeln!(out, "{}  goes to the machine with the CA key", csr.display())?;
+        writeln!(out, "{}  goes to the machine with the CA key, or to an operator", csr.display())?;
+        writeln!(out, "fingerprint: {key_sha256}")?;
         writeln!(
             out,
             "Next, there, for a node: conclave pki issue node {name} --request {name}.csr --dir DIR --host HOST\n\
-             For a client: conclave pki issue client {name} --request {name}.csr --dir DIR"
+             For a client: conclave pki issue client {name} --request {name}.csr --dir DIR\n\
+             Without the CA key, add --save-change {name}.json, for share holders to approve."
         )
     })
 }
 
-fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
-    let ca = load_ca(&args.dir)?;
-    let now = SystemTime::now();
-    let request = match &args.request {
-        Some(file) => Some(CertificateRequest::from_pem(&read_pem_text(file)?)?),
-        None => None,
-    };
-    let (name, region, hosts, days) = (&args.name, args.region.as_ref(), &args.hosts, args.days);
-    let (certificate, key_pem) = match (args.kind, &request) {
-        (IssueKind::Node, Some(request)) => {
-            (ca.sign_node(&name.parse()?, region, hosts, days, now, request)?, None)
-        }
-        (IssueKind::Node, None) => {
-            let issued = ca.issue_node(&name.parse()?, region, hosts, days, now)?;
-            (issued.certificate_pem, Some(issued.key_pem))
-        }
-        (IssueKind::Client, _) if !hosts.is_empty() => {
-            let message = "a client's certificate has no hosts; leave --host out, or issue a node";
-            return Err(CliError::Usage(message.to_owned()));
-        }
-        (IssueKind::Client, _) if region.is_some() => {
-            let message =
-                "a client's certificate has no region; leave --region out, or issue a node";
-            return Err(CliError::Usage(message.to_owned()));
-        }
-        (IssueKind::Client, Some(request)) => {
-            (ca.sign_client(&name.parse()?, days, now, request)?, None)
-        }
-        (IssueKind::Client, None) => {
-            let issued = ca.issue_client(&name.parse()?, days, now)?;
-            (issued.certificate_pem, Some(issued.key_pem))
-        }
-    };
-    let dir = args.out.as_deref().unwrap_or(&args.dir);
-    if args.out.is_some() {
-        files::create_private_dir(dir)?;
-    }
-    let cert = dir.join(format!("{}.pem", args.name));
-    let key = key_pem.as_ref().map(|_| dir.join(format!("{}.key", args.name)));
-    match (&key, &key_pem) {
-        (Some(key), Some(key_pem)) => write_pair(&certificate, key_pem, &cert, key)?,
-        _ => write_public(&cert, certificate.as_bytes())?,
-    }
-    let summaries = describe(&certificate, &cert)?;
-    let json = json!({ "cert": cert, "key": key, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
-    app.show(&json, |out| {
-        writeln!(out, "{}", cert.display())?;
-        if let Some(key) = &key {
-            writeln!(out, "{}", key.display())?;
-        }
-        summaries.iter().try_for_each(|summary| write!(out, "{}", summary_lines(summary)))
-    })
-}
-
-/// Signs the request of an issuing CA with the root in `dir`. Without `days`, it ends no later than the root.
+/// Signs the request of an issuing CA with the root in `dir`. It ends no later than the root.
 pub(crate) fn sign_issuing_ca(
     dir: &Path,
     request_pem: &str,
     for_nodes: bool,
-    days: Option<u32>,
+    days: u32,
 ) -> Result<String, CliError> {
     let ca = load_ca(dir)?;
     let request = CertificateRequest::from_pem(request_pem)?;
-    let sign = |days| ca.sign_issuing_ca(&request, for_nodes, days, SystemTime::now());
-    Ok(match (sign(days.unwrap_or(ISSUING_CA_DAYS_DEFAULT)), days) {
-        (Err(IssueError::OutlivesCa { days_left: days @ 1.., .. }), None) => {
+    let now = SystemTime::now();
+    let sign = |days| ca.sign_issuing_ca(&request, for_nodes, days, now);
+    Ok(match sign(days) {
+        Err(IssueError::OutlivesCa { days_left: days @ 1.., .. }) => {
             sign(u32::try_from(days).unwrap_or(DAYS_MAX))?
         }
-        (signed, _) => signed?,
+        signed => signed?,
     })
 }
 
 fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
     let certificate =
         sign_issuing_ca(&args.dir, &read_pem_text(&args.request)?, args.nodes, args.days)?;
+    let summaries = describe(&certificate, &args.out)?;
+    // The certificate is backdated by minutes, which the division drops.
+    let days =
+        summaries.first().map_or(0, |it| (it.not_after - it.not_before) / i64::from(DAY_SECS));
+    if days < i64::from(args.days) {
+        app.print_warning(&format!(
+            "warning: the root allows only {days} of the {} days",
+            args.days
+        ));
+    }
     let node_flag = if args.nodes { " --node-lifetime 90d" } else { "" };
     let next = format!(
-        "Next, with k approvals: conclave certificate ca enable --in {}{node_flag} --enrolment two-person\n\
+        "Next, with k approvals: conclave certificate ca enable --in {}\n\
+         For the domain's first issuing CA, add the terms: --client-lifetime 398d{node_flag} --enrolment two-person\n\
          If `conclave operator init` has written the request, copy the file into its directory setup instead, and repeat that command.",
         args.out.display()
     );
@@ -303,7 +228,7 @@ fn write_ca_certificate(app: &App, path: &Path, pem: &str, next: &str) -> Result
     })
 }
 
-fn load_ca(dir: &Path) -> Result<CertificateAuthority, CliError> {
+pub(super) fn load_ca(dir: &Path) -> Result<CertificateAuthority, CliError> {
     let (ca_cert, ca_key) = (read_pem_text(&dir.join(CA_CERT))?, read_pem_text(&dir.join(CA_KEY))?);
     Ok(CertificateAuthority::load(&ca_cert, &ca_key)?)
 }
@@ -330,6 +255,13 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
 
 fn show(app: &App, file: &Path) -> Result<(), CliError> {
     let pem = read_pem_text(file)?;
+    if inspect(&pem) == Err(InspectError::Other(PemContent::Request)) {
+        let key_sha256 = CertificateRequest::from_pem(&pem)?.key_sha256();
+        let json =
+            json!({ "unread_certificates": 0, "certificates": [], "key_sha256": key_sha256 });
+        return app
+            .show(&json, |out| writeln!(out, "a certificate request\nfingerprint: {key_sha256}"));
+    }
     let unread = count_unread_certificates(pem.as_bytes());
     if unread > 0 {
         app.print_warning(&format!(
@@ -351,7 +283,7 @@ fn show(app: &App, file: &Path) -> Result<(), CliError> {
 
 /// Writes a private key and its certificate or request. The key comes first, because a leftover
 /// certificate would block the next attempt.
-fn write_pair(
+pub(super) fn write_pair(
     public_pem: &str,
     key_pem: &PrivateKeyPem,
     public: &Path,
@@ -365,11 +297,11 @@ fn write_pair(
     Ok(())
 }
 
-fn describe(pem: &str, path: &Path) -> Result<Vec<CertificateSummary>, CliError> {
+pub(super) fn describe(pem: &str, path: &Path) -> Result<Vec<CertificateSummary>, CliError> {
     inspect(pem).map_err(|source| CliError::Inspect { path: path.to_owned(), source })
 }
 
-fn summary_json(summary: &CertificateSummary) -> Value {
+pub(super) fn summary_json(summary: &CertificateSummary) -> Value {
     json!({
         "subject": summary.subject,
         "identity": summary.identity.as_ref().map(ToString::to_string),
@@ -382,7 +314,7 @@ fn summary_json(summary: &CertificateSummary) -> Value {
     })
 }
 
-fn summary_lines(summary: &CertificateSummary) -> String {
+pub(super) fn summary_lines(summary: &CertificateSummary) -> String {
     let identity = summary.identity.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string);
     let hosts = if summary.hosts.is_empty() { "-".to_owned() } else { summary.hosts.join(", ") };
     lines([
@@ -397,6 +329,6 @@ fn summary_lines(summary: &CertificateSummary) -> String {
     ])
 }
 
-fn days() -> impl Fn(&str) -> Result<u32, String> + Clone {
+pub(super) fn days() -> impl Fn(&str) -> Result<u32, String> + Clone {
     count_of(DAY, 1..=u64::from(DAYS_MAX))
 }

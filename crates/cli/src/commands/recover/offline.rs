@@ -121,7 +121,8 @@ async fn inspect(app: &App, source: &RecoveryInput) -> Result<SourceSummary, Cli
 pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
     let summary = inspect(app, &source).await?;
-    let mut options = args.flags.options();
+    let old_data_dir = args.source.data_dir.clone();
+    let mut options = RecoveryOptions { old_data_dir, ..args.flags.options() };
     recovery::check_begin(&args.config, &summary, &options)?;
     let shares = read_or_prompt(app, &args.share_files)?;
     summary.check_shares(&shares)?;
@@ -136,7 +137,7 @@ pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let mut report = to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal);
     report.extend(archived.as_ref().map(|it| it.to_text(journal)));
     app.print_note(&report);
-    let serving = ServingMembers::find(app, &args.config, &summary).await?;
+    let serving = ServingMembers::find(app, &args.config, &summary, &shares, &options).await?;
     serving.to_text().inspect(|warning| app.print_warning(warning));
     if serving.needs_prompt(args.yes) {
         confirm(&summary.domain)?;

@@ -3,8 +3,9 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use conclave_server::recovery::{SourceSummary, find_serving_members};
+use conclave_server::recovery::{RecoveryOptions, SourceSummary, find_serving_members};
 use serde_json::{Value, json};
+use zeroize::Zeroizing;
 
 use crate::app::App;
 use crate::error::CliError;
@@ -18,8 +19,11 @@ impl ServingMembers {
         app: &App,
         config: &Path,
         source: &SourceSummary,
+        shares: &[Zeroizing<String>],
+        options: &RecoveryOptions,
     ) -> Result<Self, CliError> {
-        Ok(Self(app.wait("asking the old members", find_serving_members(config, source)).await?))
+        let asking = find_serving_members(config, source, shares, options);
+        Ok(Self(app.wait("asking the old members", asking).await?))
     }
 
     /// A person who has given `--yes` did not know of them. A script goes ahead.

@@ -57,6 +57,12 @@ impl Disaster {
                 site.cluster.kill("n2");
                 site.cluster.set_endpoints(&["n3", "n1"]);
                 replace_shares(site, "node remove n2 --compromised");
+                // The removal may have revoked its certificate.
+                site.run("pki issue node n2 --host 127.0.0.1 --region a --days 10 --dir pki --out new-n2");
+                for suffix in ["pem", "key"] {
+                    let new = site.path(&format!("new-n2/n2.{suffix}"));
+                    fs::rename(new, site.path(&format!("n2/node.{suffix}"))).unwrap();
+                }
             }
             Self::NewShares => {
                 replace_shares(site, "operator deal");

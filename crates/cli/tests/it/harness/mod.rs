@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 
-pub use node::{NodeInfo, address, spare_node, start_code_files};
+pub use node::{NodeInfo, address, configure_spare_node, spare_node, start_code_files};
 pub use process::{
     binary, conclave, conclave_in, count_from, is_soak_run, json, run, run_with_input, status_by,
     wait_for,

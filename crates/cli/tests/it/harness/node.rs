@@ -56,6 +56,11 @@ pub fn spare_node(pki: &Path, dir: &Path, id: &str) -> NodeInfo {
         .arg(pki)
         .arg("--out")
         .arg(dir));
+    configure_spare_node(pki, dir, id)
+}
+
+/// Writes a node configuration into `dir`, for the files `ID.pem` and `ID.key` there.
+pub fn configure_spare_node(pki: &Path, dir: &Path, id: &str) -> NodeInfo {
     let [api, peer] = [(); 2].map(|()| address());
     let config = dir.join("conclave.toml");
     std::fs::write(

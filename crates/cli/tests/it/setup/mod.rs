@@ -4,5 +4,6 @@ mod archive;
 mod description;
 mod first_start;
 mod install;
+mod lifetimes;
 mod site;
 mod terms;

@@ -39,6 +39,8 @@ pub(crate) enum ScriptedResponse {
     Error(Code, &'static str, &'static str),
     /// The domain has no record of the client's certificate.
     Unrecorded,
+    /// The node has no such record, and cannot ask the domain.
+    UnrecordedWhileSealed,
     /// The node never responds.
     Silence,
 }
@@ -114,6 +116,11 @@ async fn respond(
         ScriptedResponse::Unrecorded => {
             trailers.insert("grpc-status", HeaderValue::from(Code::PermissionDenied as i32));
             trailers.insert("conclave-error", HeaderValue::from_static("AccessDeniedException"));
+            trailers.insert(CAUSE_HEADER, HeaderValue::from_static("unrecorded-certificate"));
+        }
+        ScriptedResponse::UnrecordedWhileSealed => {
+            trailers.insert("grpc-status", HeaderValue::from(Code::Unavailable as i32));
+            trailers.insert("conclave-error", HeaderValue::from_static("KMSInternalException"));
             trailers.insert(CAUSE_HEADER, HeaderValue::from_static("unrecorded-certificate"));
         }
         ScriptedResponse::Silence => std::future::pending().await,

@@ -32,6 +32,9 @@ pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> 
         CertificateStatus::Good if certificate.kind() == IdentityKind::Node => {
             Err(CertificateRefusal::NodeKeyAlone)
         }
+        CertificateStatus::Good if family.0.has_no_rights => {
+            Err(CertificateRefusal::NoRights { name: certificate.name().to_owned() })
+        }
         status => status.require_good(certificate),
     };
     if let Err(refusal) = checked {

@@ -5,7 +5,7 @@
 //! and the settings are those of now. The time, the address and the second factor are those of the
 //! original request, so a token from working hours still works at night.
 
-use conclave_audit::parameters::SUCCESSOR;
+use conclave_audit::parameters::{REPLACED_PERSON, SUCCESSOR};
 use conclave_pki::lineage::Lineage;
 use conclave_proto::{Feature, audit, record};
 
@@ -51,6 +51,12 @@ impl SecondPerson {
             && parameters.iter().any(|pair| pair.name == SUCCESSOR);
         if is_for_successor { Self::DomainOperator } else { Self::Colleague }
     }
+}
+
+/// Whether the request with these parameters gives `principal` a new key. Its old credential may be in
+/// the hands of a thief, so it has no say.
+pub(crate) fn is_replaced_by(principal: &str, parameters: &[audit::Pair]) -> bool {
+    parameters.iter().any(|pair| pair.name == REPLACED_PERSON && pair.value == principal)
 }
 
 /// The approvals of a request that count now.
@@ -142,21 +148,24 @@ pub(crate) fn recheck(
     Ok(if is_allowed { Ok(subject.role_names) } else { Err(Lapse::Denied) })
 }
 
-/// Counts the approvals of a request of `requester`. For `not_before_ms`, see [`Act`].
+/// Counts the approvals of a request of `requester`, with its action and parameters. For `not_before_ms`, see [`Act`].
 pub(crate) fn tally(
     txn: &mut TxnBuilder<'_>,
     requester: &str,
-    second_person: SecondPerson,
+    (action, parameters): (&str, &[audit::Pair]),
     consents: Vec<record::Consent>,
     not_before_ms: u64,
 ) -> Result<Tally, Abort> {
+    let second_person = SecondPerson::of(action, parameters);
     let settings = txn.reads.settings()?;
     let accounts = txn.reads.unguarded_accounts()?;
     let requires_marks = txn.reads.requires_marks()?;
     let lacks_first_person = requires_marks && !txn.reads.is_marked(requester)?;
     let mut tally = Tally { lacks_first_person, ..Tally::default() };
     for consent in consents.into_iter().filter(|it| it.principal != requester) {
-        if requires_marks && !txn.reads.is_marked(&consent.principal)? {
+        if is_replaced_by(&consent.principal, parameters)
+            || requires_marks && !txn.reads.is_marked(&consent.principal)?
+        {
             continue;
         }
         let fields = AuditFields::new(Action::Approve, txn.domain);

@@ -36,10 +36,23 @@ pub(crate) fn count_removal(
 ) -> Result<(), DecideError> {
     for record in txn.reads.removal_records(right, resources)? {
         txn.reads.guard(record);
-        let removals = add_removal(&txn.reads.unguarded_removals(record)?, &txn.caller.principal);
+        let old = txn.reads.unguarded_removals(record)?;
+        let removals = add_removal(&old, &txn.caller.principal, txn.now_ms);
         txn.put_in_own_account(record, &removals);
     }
     Ok(())
+}
+
+/// When `right` was last taken away from `resource`, in cluster time; 0 if never. Share holders sign
+/// offline, so their approvals have a time instead of a count.
+pub(crate) fn find_last_removal_ms(
+    txn: &mut TxnBuilder<'_>,
+    right: Right,
+    resource: &String,
+) -> Result<u64, DecideError> {
+    let Some(record) = txn.reads.removal_records(right, [resource])?.pop() else { return Ok(0) };
+    txn.reads.guard(record);
+    Ok(txn.reads.unguarded_removals(record)?.last_ms)
 }
 
 /// Whether a removal has ended the approval request. Adds no guard.

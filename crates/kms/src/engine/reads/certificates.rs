@@ -7,6 +7,7 @@ use conclave_pki::lineage::Lineage;
 use conclave_pki::{Identity, IdentityKind};
 use conclave_proto::Feature;
 use conclave_proto::record;
+use conclave_seal::Roster;
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 
@@ -92,6 +93,12 @@ impl Reads<'_> {
     /// Whether `name` is a principal with the mark of a person, in any account.
     pub(crate) fn is_marked(&mut self, name: &str) -> Result<bool, DecideError> {
         Ok(self.any_principal(name)?.is_some_and(|principal| principal.marked))
+    }
+
+    /// When a node of this name was last added or removed; 0 if never.
+    pub(crate) fn member_changed_ms(&mut self, name: &str) -> Result<u64, DecideError> {
+        self.guard(Roster::RECORD);
+        Ok(Roster::read(self.view)?.map_or(0, |roster| roster.approvals_since_ms(name)))
     }
 
     pub(crate) fn has_member_named(&mut self, name: &str) -> Result<bool, DecideError> {

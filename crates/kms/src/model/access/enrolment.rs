@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use conclave_input::time::DAY_SECS;
-use conclave_proto::{record, seal, v1};
+use conclave_proto::{Feature, record, seal, v1};
 use conclave_seal::approval::Action;
 
 use crate::model::refusal::bounds::truncated;
@@ -51,13 +51,16 @@ pub enum TokenKind {
     FirstOperators,
     /// One token enrols several machines of a service.
     Machines,
+    /// Two people bind the name of a marked colleague to a new key.
+    Replacements,
     /// The last person of a further account enrols another, with an operator of the first account.
     Successors,
 }
 
 impl TokenKind {
     /// All kinds, sorted by name.
-    pub const ALL: [Self; 3] = [Self::FirstOperators, Self::Machines, Self::Successors];
+    pub const ALL: [Self; 4] =
+        [Self::FirstOperators, Self::Machines, Self::Replacements, Self::Successors];
     /// The only name in terms that withdraw all kinds. An empty list keeps the earlier ones.
     pub const NONE: &'static str = "none";
 
@@ -66,7 +69,16 @@ impl TokenKind {
         match self {
             Self::FirstOperators => "first-operators",
             Self::Machines => "machines",
+            Self::Replacements => "replacements",
             Self::Successors => "successors",
+        }
+    }
+
+    /// What a domain needs for tokens of this kind.
+    pub const fn feature(self) -> Feature {
+        match self {
+            Self::FirstOperators | Self::Machines | Self::Successors => Feature::TokenKinds,
+            Self::Replacements => Feature::ReplacedPeople,
         }
     }
 

@@ -4,6 +4,7 @@
 //! result is a *session*: temporary credentials, which no record lists. A session names its trust
 //! and the issuer's key by random ids, and works only while the records have both ids.
 
+pub(crate) mod certificate;
 pub(crate) mod claim;
 pub(crate) mod diagnosis;
 pub(crate) mod following;

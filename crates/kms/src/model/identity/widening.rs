@@ -9,6 +9,7 @@ use conclave_proto::{seal, v1};
 use conclave_seal::approval::Action;
 use serde::{Deserialize, Serialize};
 
+use super::certificate::CertificateChange;
 use super::claim::ClaimName;
 use super::issuer::IssuerTerms;
 use super::key_set::Jwk;
@@ -57,6 +58,8 @@ pub enum IdentityChange {
         trust_terms: TrustTerms,
         change: Box<IdentityChange>,
     },
+    /// The issuing CA certifies a key in place of the offline root.
+    IssueCertificate(CertificateChange),
 }
 
 impl IdentityChange {
@@ -94,10 +97,22 @@ impl IdentityChange {
 
     /// The action that operators sign.
     pub fn to_action(&self) -> Action {
-        let json = serde_json::to_vec(self).expect("numbers and texts always are JSON");
+        let not_after_ms = match self {
+            Self::IssueCertificate(certificate) => certificate.not_after_ms,
+            _ => 0,
+        };
         Action::ChangeIdentity(seal::ChangeIdentity {
-            digest: sha256(&[DIGEST_LABEL, &json]).to_vec(),
+            digest: self.digest().to_vec(),
+            not_after_ms,
         })
+    }
+
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        sha256(&[DIGEST_LABEL, self.to_json().as_bytes()])
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("numbers and texts always are JSON")
     }
 
     /// The subject of a refusal's sentence.
@@ -107,6 +122,7 @@ impl IdentityChange {
             Self::FollowIssuer { .. } => "following the keys of an issuer under these terms",
             Self::AddTrust { .. } => "this trust, with the present policies of the role,",
             Self::UpdateRole { .. } => "a change of the policies of a role with trusts",
+            Self::IssueCertificate(_) => "this certificate",
             Self::InAccount { change, .. } | Self::WithTrustTerms { change, .. } => change.noun(),
         }
     }
@@ -129,6 +145,7 @@ impl fmt::Display for IdentityChange {
                     |key: &Jwk| writeln!(f, "  thumbprint {}, kid {:?}", key.thumbprint(), key.kid);
                 return keys.iter().try_for_each(line);
             }
+            Self::IssueCertificate(certificate) => return write!(f, "{certificate}"),
             Self::FollowIssuer { source, .. } => return write!(f, "{source}"),
             Self::WithTrustTerms { trust_terms, change } => {
                 return writeln!(f, "{change}{trust_terms}");

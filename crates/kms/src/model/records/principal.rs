@@ -33,7 +33,7 @@ pub(crate) struct PrincipalRecord {
     enrolment: Option<record::Enrolment>,
     /// Whether the principal has the mark of a person.
     pub(crate) marked: bool,
-    mark_changed_ms: u64,
+    pub(crate) mark_changed_ms: u64,
 }
 
 impl PrincipalRecord {

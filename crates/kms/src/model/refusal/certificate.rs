@@ -67,7 +67,9 @@ pub enum CertificateRefusal {
     Unseen { owner: String, serial: String },
     #[error("the domain has no active issuing CA; see `conclave certificate ca --help`")]
     NoCa,
-    #[error("the issuing CA does not renew node certificates")]
+    #[error(
+        "the issuing CA does not renew node certificates, and issues none; see --node-lifetime in `conclave certificate ca enable --help`"
+    )]
     NoNodeRenewal,
     #[error("the issuing CA is outside its period of validity; enable a CA that is valid now")]
     CaNotValid,
@@ -88,6 +90,36 @@ pub enum CertificateRefusal {
          its own first certificate, or renew less often"
     )]
     FamilyFull { max: usize },
+    #[error(
+        "the share holders have issued this certificate while {name} was no principal, so it only \
+         reads the status and the metrics, or carries a link. For a principal, first create it, and \
+         then run `conclave pki issue client {name}`"
+    )]
+    NoRights { name: String },
+    #[error(
+        "the principal {name} or its account was removed, so no certificate of that name works"
+    )]
+    NameEnded { name: String },
+    #[error(
+        "the certificate needs the approvals of k operators, for exactly this key, name, hosts and \
+         region, and for a principal's present roles and mark: {source}"
+    )]
+    OrderNotApproved { source: ApprovalError },
+    #[error(
+        "the approval of operator {operator} is older than the last revocation or replacement of a \
+         credential of this name, or than a recovery; approve again"
+    )]
+    OrderOutdated { operator: u8 },
+    #[error(
+        "the approved end of the certificate has passed, or is later than the issuing CA and its \
+         terms allow; save the change and approve again"
+    )]
+    OrderEnd,
+    #[error(
+        "these approvals have already yielded the certificate {serial}; for another one, make a new \
+         key with `conclave pki request`, and approve that"
+    )]
+    ApprovalsUsed { serial: String },
     #[error(transparent)]
     Issuing(#[from] IssuingError),
 }
@@ -102,6 +134,8 @@ impl CertificateRefusal {
             | Self::PrincipalRemoved { .. }
             | Self::OnlyToken
             | Self::NodeKeyAlone
+            // Its name may be that of a principal by now, whose rate limit it must not spend.
+            | Self::NoRights { .. }
             | Self::TokenUsed
             | Self::TokenVoid(_)
             | Self::TokenSuspended(_) => true,
@@ -120,6 +154,11 @@ impl CertificateRefusal {
             | Self::NotApproved { .. }
             | Self::OutdatedApproval { .. }
             | Self::FamilyFull { .. }
+            | Self::NameEnded { .. }
+            | Self::OrderNotApproved { .. }
+            | Self::OrderOutdated { .. }
+            | Self::OrderEnd
+            | Self::ApprovalsUsed { .. }
             | Self::Issuing(_) => false,
         }
     }
@@ -139,9 +178,15 @@ impl CertificateRefusal {
             | Self::TokenSuspended(_)
             | Self::NotApproved { .. }
             | Self::OutdatedApproval { .. }
+            | Self::NoRights { .. }
+            | Self::OrderNotApproved { .. }
+            | Self::OrderOutdated { .. }
+            | Self::ApprovalsUsed { .. }
             | Self::Issuing(IssuingError::OtherName { .. }) => Exception::AccessDenied,
             Self::NameInUse { .. } | Self::NameExists { .. } => Exception::AlreadyExists,
-            Self::NotReplaceable { .. } => Exception::InvalidState,
+            Self::NotReplaceable { .. } | Self::NameEnded { .. } | Self::OrderEnd => {
+                Exception::InvalidState
+            }
             Self::Serial { .. } | Self::Kind { .. } | Self::OtherKey | Self::Issuing(_) => {
                 Exception::Validation
             }

@@ -76,6 +76,12 @@ pub enum MarkRefusal {
          --successor. If that certificate is lost, first revoke it or remove the principal"
     )]
     NotAlone { name: String },
+    #[error(
+        "{name} still has a valid certificate, and so counts as your colleague. If it is lost, first \
+         revoke it: `conclave certificate list --principal {name}` shows its serial. The second \
+         person will see that you have done so"
+    )]
+    StillCertified { name: String },
 }
 
 impl MarkRefusal {
@@ -86,6 +92,7 @@ impl MarkRefusal {
             | Self::HasMachines { .. }
             | Self::NoPredecessor
             | Self::NotAlone { .. }
+            | Self::StillCertified { .. }
             | Self::NotInTerms
             | Self::NeedsShares { .. } => Exception::InvalidState,
             Self::NeedsTwoPerson

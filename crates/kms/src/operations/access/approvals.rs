@@ -9,7 +9,7 @@ use conclave_store::{Kind, RecordId};
 use prost::Message;
 
 use super::name_uses::{self, Receiver};
-use crate::engine::authorize::consent::{SecondPerson, Tally, own_consent};
+use crate::engine::authorize::consent::{SecondPerson, Tally, is_replaced_by, own_consent};
 use crate::engine::authorize::removals::is_ended;
 use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
 use crate::engine::reads::RecordPage;
@@ -154,6 +154,9 @@ fn is_for_trusts(open: &ApprovalRecord) -> bool {
 
 /// Whether the caller is an approver, or can be the second person of the request.
 fn may_approve(txn: &mut TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, Abort> {
+    if is_replaced_by(&txn.caller.principal, &open.statement.parameters) {
+        return Ok(false);
+    }
     let is_colleague = is_of_own_account(txn, open)?;
     let is_second_person = open.needs_second_person
         && match SecondPerson::of(&open.statement.action, &open.statement.parameters) {

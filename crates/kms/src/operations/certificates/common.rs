@@ -9,12 +9,21 @@ use prost::Message;
 
 use crate::model::certificate_family::{CertificateFamily, MEMBERS_MAX, end_ms};
 use crate::model::records::{entry_record_id, new_certificate_entry};
+use crate::model::refusal::bounds::truncated;
 use crate::operations::prelude::*;
 
 pub(super) fn own_certificate<'a>(txn: &TxnBuilder<'a>) -> Result<&'a Identity, Abort> {
     let caller = txn.caller;
     let certificate = caller.certificate.as_deref().filter(|_| caller.access_key_id.is_none());
     Ok(certificate.ok_or(CertificateRefusal::NoCertificate)?)
+}
+
+pub(super) fn parse_kind(kind: &str) -> Result<IdentityKind, CertificateRefusal> {
+    match kind {
+        "" | "client" => Ok(IdentityKind::Client),
+        "node" => Ok(IdentityKind::Node),
+        other => Err(CertificateRefusal::Kind { given: truncated(other) }),
+    }
 }
 
 pub(super) fn now_seconds(txn: &TxnBuilder<'_>) -> i64 {
@@ -57,6 +66,15 @@ impl ActiveCa {
         })
     }
 
+    /// The lifetime that the terms give to a principal's or a node's certificate.
+    pub(super) fn lifetime_seconds(&self, kind: IdentityKind) -> Result<u32, CertificateRefusal> {
+        let lifetime = match kind {
+            IdentityKind::Client => self.client_lifetime_seconds,
+            IdentityKind::Node => self.node_lifetime_seconds,
+        };
+        if lifetime == 0 { Err(CertificateRefusal::NoNodeRenewal) } else { Ok(lifetime) }
+    }
+
     /// Issues and records the successor of `present`, whose status the caller has checked. `lineage` is
     /// that of `present`, except for a machine that founds its own family.
     pub(super) fn issue_successor(
@@ -67,13 +85,7 @@ impl ActiveCa {
         request: &RenewalRequest,
         holder: Holder,
     ) -> Result<Issued, Abort> {
-        let lifetime = match present.kind() {
-            IdentityKind::Client => self.client_lifetime_seconds,
-            IdentityKind::Node => self.node_lifetime_seconds,
-        };
-        if lifetime == 0 {
-            return Err(CertificateRefusal::NoNodeRenewal.into());
-        }
+        let lifetime = self.lifetime_seconds(present.kind())?;
         let mut family = read_family(txn, lineage)?;
         for serial in family.forget_expired(txn.now_ms) {
             txn.delete(entry_record_id(&lineage.of_relative(&serial)));
@@ -135,7 +147,7 @@ pub(super) fn record_issuance(
     record_entry(txn, family, issued, &entry)
 }
 
-fn record_entry(
+pub(super) fn record_entry(
     txn: &mut TxnBuilder<'_>,
     family: &CertificateFamily,
     issued: &Identity,

@@ -16,9 +16,13 @@ use super::first_operators::derive_operator_seed;
 use super::machines::MACHINES_MAX;
 use super::people::require_kind;
 use super::successor::{require_last_person, review_departures};
-use super::token_name::{require_new_name, require_replaceable, require_service};
+use super::token_name::{
+    require_new_name, require_replaceable, require_replaceable_person, require_service,
+};
 use super::token_seed::{LIFETIME_SECONDS_MAX, TokenSeed, with_origin};
-use super::token_terms::{check_standing, describe_creation, is_never_for_one_person, kind_of};
+use super::token_terms::{
+    check_standing, describe_creation, is_never_for_one_person, kinds_of, replaces_person,
+};
 use crate::engine::request::Delegation;
 use crate::model::access::BuiltInRole;
 use crate::model::certificate_family::{CertificateFamily, CertificateStatus, end_ms};
@@ -86,9 +90,7 @@ impl CreateEnrolmentToken {
 fn find_conflict(request: &v1::CreateEnrolmentTokenRequest) -> Option<&'static str> {
     let is_for_person = !request.person_key_sha256.is_empty();
     let is_for_machines = request.machines != 0;
-    if is_for_person && request.replace {
-        Some("A person's token for an existing name")
-    } else if request.extend && (request.replace || !is_for_machines) {
+    if request.extend && (request.replace || !is_for_machines) {
         Some("`extend` with `replace` or without `machines`")
     } else if request.successor && !is_for_person {
         Some("A successor's token without the fingerprint of a key")
@@ -181,10 +183,15 @@ impl CreateEnrolmentToken {
         let name = self.name.as_str();
         let mut terms = self.terms.clone();
         txn.require_own_name(name)?;
-        if let Some(kind) = kind_of(&terms) {
+        for kind in kinds_of(&terms) {
             require_kind(txn, kind)?;
         }
-        if terms.replacement.is_some() {
+        if replaces_person(&terms) {
+            terms.replacement = Some(require_replaceable_person(txn, name, &terms.roles)?);
+            if terms.is_for_successor {
+                require_last_person(txn, name)?;
+            }
+        } else if terms.replacement.is_some() {
             terms.replacement = Some(require_replaceable(txn, name, &terms.roles)?);
         } else if let Some(machines) = terms.machines.as_mut().filter(|it| it.extends) {
             machines.service = Some(require_service(txn, name, &terms.roles)?);
@@ -193,7 +200,7 @@ impl CreateEnrolmentToken {
                 return Err(MarkRefusal::NotInTerms.into());
             }
             if terms.is_for_successor {
-                require_last_person(txn)?;
+                require_last_person(txn, name)?;
             }
             if terms.machines.is_some() && txn.reads.any_principal(name)?.is_some() {
                 let cause = "it exists already; omit --role to add machines to it";
@@ -210,7 +217,7 @@ impl CreateEnrolmentToken {
     fn is_for_first_operator(&self, txn: &TxnBuilder<'_>) -> Result<bool, DecideError> {
         Ok(txn.account().is_first()
             && self.terms.roles == [BuiltInRole::Operator.name()]
-            && kind_of(&self.terms).is_none()
+            && kinds_of(&self.terms).next().is_none()
             && !txn.reads.unguarded_account_of(self.name.as_str())?.is_first())
     }
 

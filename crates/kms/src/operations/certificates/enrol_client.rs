@@ -5,7 +5,9 @@
 //! every key but the first, so a client that has lost the response can ask again. A token for several
 //! machines takes that many keys.
 
-use conclave_audit::parameters::{MARKED, ROLES, SUCCESSOR, TOKEN_APPROVERS, TOKEN_CREATOR};
+use conclave_audit::parameters::{
+    MARKED, REPLACED_PERSON, ROLES, SUCCESSOR, TOKEN_APPROVERS, TOKEN_CREATOR,
+};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::RenewalRequest;
 use conclave_pki::lineage::Lineage;
@@ -16,7 +18,7 @@ use super::common::{
 };
 use super::machines::{extend_service, machine_origin};
 use super::token_name::{find_principal_fault, replace_credentials, require_new_name};
-use super::token_terms::{check_standing, enrolment_of};
+use super::token_terms::{check_standing, enrolment_of, replaces_person};
 use crate::model::certificate_family::{CertificateStatus, end_ms};
 use crate::model::records::entry_record_id;
 use crate::operations::access::principals::common::find_principal;
@@ -165,6 +167,12 @@ fn admit(
     if terms.machines.as_ref().is_some_and(|machines| machines.service.is_some()) {
         extend_service(txn, name, enrolment)?;
     } else if terms.replacement.is_some() {
+        if replaces_person(terms) {
+            txn.add_parameter(REPLACED_PERSON, name.to_owned());
+        }
+        if terms.is_for_successor {
+            txn.add_parameter(SUCCESSOR, true.to_string());
+        }
         return replace_credentials(txn, name, enrolment);
     } else if terms.is_for_first_operator {
         let stored = find_principal(txn, name)?.to_stored();

@@ -148,6 +148,10 @@ impl WriteOperation for EnableIssuingCa {
                 source => CertificateRefusal::NotApproved { source }.into(),
             }
         })?;
+        // The scripts of an older cluster may remove a node, and add it again with the same files.
+        if stored.chain_pem.is_empty() && self.terms.node_lifetime_seconds != 0 {
+            stored.revokes_removed_nodes = txn.reads.has(Feature::RevokedNodes)?;
+        }
         stored.chain_pem = self.chain.to_pem();
         stored.client_lifetime_seconds = self.terms.client_lifetime_seconds;
         stored.node_lifetime_seconds = self.terms.node_lifetime_seconds;

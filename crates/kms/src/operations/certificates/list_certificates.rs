@@ -131,8 +131,10 @@ fn describe_entry(
         machines_enrolled: terms.machines.as_ref().map_or(0, |it| it.enrolled.len() as u32),
     });
     Ok(v1::CertificateInfo {
-        descends_from_token: token.is_none() && family.began_with_token(),
+        descends_from_token: is_client && token.is_none() && family.began_with_token(),
         token,
+        is_approved: family.0.is_approved,
+        has_no_rights: family.0.has_no_rights,
         kind: entry_kind(&entry).to_string(),
         name: entry.name,
         serial: entry.serial,

@@ -67,6 +67,9 @@ pub(super) fn allow_tokens(
         return Ok(());
     }
     txn.require(Feature::TokenKinds)?;
+    for kind in TokenKind::ALL.into_iter().filter(|kind| kind.is_in(kinds)) {
+        txn.require(kind.feature())?;
+    }
     if ca.marks_since_ms == 0 {
         return Err(MarkRefusal::NotInTerms.into());
     }
@@ -75,7 +78,7 @@ pub(super) fn allow_tokens(
 }
 
 pub(super) fn require_kind(txn: &mut TxnBuilder<'_>, kind: TokenKind) -> Result<(), Abort> {
-    txn.require(Feature::TokenKinds)?;
+    txn.require(kind.feature())?;
     match kind.is_in(&txn.reads.issuing_ca()?.tokens) {
         true => Ok(()),
         false => Err(MarkRefusal::KindNotInTerms { kind: kind.name() }.into()),

@@ -14,14 +14,16 @@ use conclave_pki::{Identity, IdentityKind};
 use conclave_proto::record;
 use conclave_store::{ReadError, View};
 
-use super::common::{owner_resource, put_family, read_family};
+use super::common::{owner_resource, parse_kind, put_family, read_family};
 use super::inventory::view_family;
 use crate::engine::authorize::deny_outside_first_account;
+use crate::engine::authorize::removals::count_removal;
 use crate::engine::request::Request;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::principal::PrincipalName;
 use crate::model::records::entry_record_id;
 use crate::model::refusal::bounds::{check_len, truncated};
+use crate::model::removal::Right;
 use crate::operations::prelude::*;
 
 const REASON_BYTES_MAX: usize = 256;
@@ -40,11 +42,7 @@ pub(crate) struct RevokeCertificate {
 
 impl RevokeCertificate {
     pub(crate) fn parse(request: v1::RevokeCertificateRequest) -> Result<Self, Refusal> {
-        let kind = match request.kind.as_str() {
-            "" | "client" => IdentityKind::Client,
-            "node" => IdentityKind::Node,
-            other => return Err(CertificateRefusal::Kind { given: truncated(other) }.into()),
-        };
+        let kind = parse_kind(&request.kind)?;
         // The name of a node is a valid name of a principal too.
         let name = PrincipalName::parse(&request.name)?;
         let malformed = || CertificateRefusal::Serial { given: truncated(&request.serial) };
@@ -193,6 +191,10 @@ impl ReadOperation for RevokeCertificate {
         family.revoke_members(&leaked, txn.now_ms);
         revoked_serials.append(&mut leaked);
         put_family(txn, &self.lineage, &family);
+        // The engine counts the removal for a client, whose ARN the request has checked.
+        if self.kind == IdentityKind::Node {
+            count_removal(txn, Right::Credentials, &[owner_resource(self.kind, name)])?;
+        }
         let newest = revoked_serials.len().saturating_sub(AUDITED_SERIALS_MAX);
         txn.add_parameter("RevokedSerials", revoked_serials[newest..].join(","));
         Ok(Response::RevokeCertificate(v1::RevokeCertificateResponse {

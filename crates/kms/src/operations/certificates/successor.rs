@@ -37,13 +37,18 @@ pub(super) fn review_departures(
     Ok(Some(Delegation { needs_second_person: true, documents, steps: Vec::new() }))
 }
 
-pub(super) fn require_last_person(txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+/// `name` is that of the token. The domain cannot tell a lost certificate from one in use, so the
+/// requester revokes it first, and the second person sees that among the departures.
+pub(super) fn require_last_person(txn: &mut TxnBuilder<'_>, name: &str) -> Result<(), Abort> {
     if txn.account().is_first() || !is_marked_operator(txn)? {
         return Err(MarkRefusal::NoPredecessor.into());
     }
     let caller = txn.caller;
-    find_colleague(txn, &caller.principal)?
-        .map_or(Ok(()), |name| Err(MarkRefusal::NotAlone { name }.into()))
+    match find_colleague(txn, &caller.principal)? {
+        None => Ok(()),
+        Some(other) if other == name => Err(MarkRefusal::StillCertified { name: other }.into()),
+        Some(other) => Err(MarkRefusal::NotAlone { name: other }.into()),
+    }
 }
 
 /// Another marked person of `person`'s account, with a valid certificate in the inventory. Guards only
@@ -75,7 +80,8 @@ pub(super) fn find_colleague(
             let family =
                 reads.unguarded_family(CertificateFamily::record_id(&lineage))?.unwrap_or_default();
             let replaced_ms = reads.replaced_ms(&entry.name)?;
-            if !family.is_revoked(&lineage, &entry.serial)
+            if !family.0.has_no_rights
+                && !family.is_revoked(&lineage, &entry.serial)
                 && !family.is_replaced(&entry.serial, entry.not_before_ms, replaced_ms)
             {
                 return Ok(Some(entry.name));

@@ -1,12 +1,14 @@
 //! Whether an enrolment token still stands. A token is no better than its creator and its approvers
 //! are at the time of its use.
 
-use conclave_audit::parameters::{EXTENDS, MACHINES, PERSON_KEY, REPLACES, ROLES, SUCCESSOR};
+use conclave_audit::parameters::{
+    EXTENDS, MACHINES, PERSON_KEY, REPLACED_PERSON, REPLACES, ROLES, SUCCESSOR,
+};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::record;
 
-use crate::engine::authorize::consent::{Act, Lapse, SecondPerson, recheck, tally};
+use crate::engine::authorize::consent::{Act, Lapse, recheck, tally};
 use crate::model::access::{APPROVERS_MAX, EnrolmentRule, TokenKind};
 use crate::model::certificate_family::BACKDATED_MS;
 use crate::operations::prelude::*;
@@ -60,15 +62,24 @@ pub(super) fn describe_creation(
         audit.require_action(Action::RevokeCertificate.policy_name(), target);
         audit.put(REPLACES, "true");
     }
+    if replaces_person(terms) {
+        audit.put(REPLACED_PERSON, name);
+    }
 }
 
-/// `None` for a token that every issuing CA makes.
-pub(super) fn kind_of(terms: &record::EnrolmentTerms) -> Option<TokenKind> {
-    TokenKind::ALL.into_iter().find(|kind| match kind {
+/// The kinds that the CA's terms must allow. None for a token that every issuing CA makes.
+pub(super) fn kinds_of(terms: &record::EnrolmentTerms) -> impl Iterator<Item = TokenKind> {
+    TokenKind::ALL.into_iter().filter(move |kind| match kind {
         TokenKind::FirstOperators => terms.is_for_first_operator,
         TokenKind::Machines => terms.machines.is_some(),
+        TokenKind::Replacements => replaces_person(terms),
         TokenKind::Successors => terms.is_for_successor,
     })
+}
+
+/// Whether the token binds the name of a marked person to a new key.
+pub(super) fn replaces_person(terms: &record::EnrolmentTerms) -> bool {
+    terms.replacement.is_some() && !terms.person_key_sha256.is_empty()
 }
 
 /// Whether the token needs a second person under either rule for enrolment.
@@ -95,9 +106,8 @@ pub(super) fn check_standing(
     let not_before_ms = entry.not_before_ms + BACKDATED_MS;
     let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
     describe_creation(&mut fields, &entry.name, terms);
-    let second_person = SecondPerson::of(fields.action().name(), &fields.parameters);
-    let approved =
-        tally(txn, &terms.creator, second_person, terms.approvers.clone(), not_before_ms)?;
+    let request = (fields.action().name(), &fields.parameters[..]);
+    let approved = tally(txn, &terms.creator, request, terms.approvers.clone(), not_before_ms)?;
     // Version 0.3 has stored no approvers, and has checked their number itself.
     let is_recorded = terms.circumstances.is_some();
     let approvals = if is_recorded { approved.for_policies() } else { APPROVERS_MAX as u32 };
@@ -120,7 +130,7 @@ pub(super) fn check_standing(
         Ok(_) if needs_second_person && !approved.has_second_person => {
             TokenFault::Suspended("the approval of its second person no longer counts")
         }
-        Ok(_) if kind_of(terms).is_some_and(|kind| !kind.is_in(&ca.tokens)) => {
+        Ok(_) if kinds_of(terms).any(|kind| !kind.is_in(&ca.tokens)) => {
             TokenFault::Suspended("the terms of the issuing CA no longer allow its kind")
         }
         Ok(_) => return Ok(Ok(approvals)),

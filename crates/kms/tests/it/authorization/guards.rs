@@ -71,6 +71,8 @@ const TABLE: &[(&str, &str)] = &[
     ("RevokeCertificate", "o"),
     ("RenewCertificate", "oaiux"),
     ("CreateEnrolmentToken", "o"),
+    ("PrepareCertificate", "o"),
+    ("IssueCertificate", "o"),
     ("CreateIssuingCa", "o"),
     ("EnableIssuingCa", "o"),
     ("RetireIssuingCa", "o"),

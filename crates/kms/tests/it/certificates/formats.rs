@@ -1,6 +1,7 @@
 //! Golden bytes of the records and the approval for certificates. A failure means that a node
 //! misreads the records of another version, or of a backup.
 
+use conclave_kms::identity::{CertificateChange, CertificateHolder, IdentityChange};
 use conclave_proto::record;
 use prost::Message;
 
@@ -120,9 +121,63 @@ fn golden_records_of_the_rule_for_enrolment() {
 
 #[test]
 fn golden_records_of_replaced_credentials() {
-    let replacement = Some(record::Replacement { replaced_ms: 1, rights_version: 2 });
+    let replacement =
+        Some(record::Replacement { replaced_ms: 1, rights_version: 2, ..Default::default() });
     check(&record::EnrolmentTerms { replacement, ..Default::default() }, "4a0408011002");
     check(&record::Principal { replaced_ms: 3, ..Default::default() }, "6003");
     check(&record::CertificateFamily { replaced_ms: 4, ..Default::default() }, "1004");
     check(&record::Circumstances { replaced_ms: 5, ..Default::default() }, "3005");
+    let of_person =
+        record::Replacement { mark_changed_ms: 3, settings_version: 4, ..Default::default() };
+    check(&of_person, "18032004");
+}
+
+#[test]
+fn golden_records_of_approved_certificates() {
+    let family =
+        record::CertificateFamily { is_approved: true, has_no_rights: true, ..Default::default() };
+    check(&family, "20012801");
+    check(&record::CertificateEntry { idempotency_key: vec![7], ..Default::default() }, "5a0107");
+    check(&record::Removals { last_ms: 4, ..Default::default() }, "2004");
+}
+
+#[test]
+fn golden_approvals_of_certificates() {
+    let node = CertificateHolder::Node { hosts: vec!["h".into()], region: Some("eu".into()) };
+    let principal = CertificateHolder::Principal {
+        account: None,
+        roles: vec!["r".into()],
+        marked: true,
+        is_approver: false,
+    };
+    for (holder, holder_json, digest) in [
+        (
+            node,
+            r#"{"node":{"hosts":["h"],"region":"eu"}}"#,
+            "ff0a04a07467c4d7bb24a949a740149e18b5f3838c9e39ab793ed430d388b428",
+        ),
+        (
+            principal,
+            r#"{"principal":{"account":null,"roles":["r"],"marked":true,"is_approver":false}}"#,
+            "2ed1cbe81173c65db8358a31b1dc8799bfbe9348b9e54ea0032f6ca643515047",
+        ),
+        (
+            CertificateHolder::WithoutRights,
+            r#""without_rights""#,
+            "8adba0143338de92d6e0c3dd4669f240b55df058734fc05e8a3244f53e470500",
+        ),
+    ] {
+        let change = IdentityChange::IssueCertificate(CertificateChange {
+            holder,
+            name: "n".into(),
+            key_sha256: "ab".into(),
+            not_after_ms: 1_000,
+        });
+        let rest = r#""name":"n","key_sha256":"ab","not_after_ms":1000"#;
+        let json = format!(r#"{{"issue_certificate":{{"holder":{holder_json},{rest}}}}}"#);
+        assert_eq!(serde_json::to_string(&change).unwrap(), json);
+        assert_eq!(serde_json::from_str::<IdentityChange>(&json).unwrap(), change);
+        let approval = seal::Approval { action: Some(change.to_action()), ..Default::default() };
+        check(&approval, &format!("e208250a20{digest}10e807"));
+    }
 }

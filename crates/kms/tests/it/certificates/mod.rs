@@ -1,18 +1,23 @@
 //! Revocation, the inventory, renewal and enrolment, through the engine.
 
+mod approved;
 mod enrolment;
 mod formats;
 mod inventory;
 mod issuing_ca;
 mod marks;
+mod nodes;
+pub(crate) mod orders;
 mod previous_pair;
 mod refused;
 mod renewal;
+mod replaced_people;
 mod replacement;
 mod revocation;
 mod token_kinds;
 mod token_lapse;
 mod two_people;
+mod without_rights;
 
 use std::sync::Arc;
 

@@ -29,7 +29,7 @@ impl Service {
         identity(&enrolled.chain_pem)
     }
 
-    fn replace(&mut self, name: &str) -> Arc<Identity> {
+    pub(super) fn replace(&mut self, name: &str) -> Arc<Identity> {
         let token = self.approved_token(replacement_request(name));
         self.enrol(&token)
     }

@@ -11,7 +11,7 @@ use crate::account_admin::{
 };
 use crate::common::approvals::{Signer, approval_id};
 
-fn with_kinds() -> Service {
+pub(super) fn with_kinds() -> Service {
     let mut service = with_ca();
     add_staffed_account(&mut service, "team", TEAM);
     let terms = service.terms_with_tokens(
@@ -23,7 +23,7 @@ fn with_kinds() -> Service {
     service
 }
 
-fn new_key() -> (v1::EnrolClientRequest, Vec<u8>) {
+pub(super) fn new_key() -> (v1::EnrolClientRequest, Vec<u8>) {
     let request = enrolment();
     let fingerprint = sha256(&[&RenewalRequest::parse(&request.request_pem).unwrap().public_key()]);
     (request, fingerprint.to_vec())
@@ -33,7 +33,7 @@ fn machines(name: &str, machines: u32, extend: bool) -> v1::CreateEnrolmentToken
     v1::CreateEnrolmentTokenRequest { machines, extend, ..token_request(name) }
 }
 
-fn person(name: &str, key: &[u8], successor: bool) -> v1::CreateEnrolmentTokenRequest {
+pub(super) fn person(name: &str, key: &[u8], successor: bool) -> v1::CreateEnrolmentTokenRequest {
     v1::CreateEnrolmentTokenRequest {
         roles: vec!["operator".into()],
         person_key_sha256: key.into(),
@@ -42,14 +42,14 @@ fn person(name: &str, key: &[u8], successor: bool) -> v1::CreateEnrolmentTokenRe
     }
 }
 
-fn shop(keys: [&[u8]; 2]) -> v1::CreateAccountRequest {
+pub(super) fn shop(keys: [&[u8]; 2]) -> v1::CreateAccountRequest {
     v1::CreateAccountRequest {
         operator_keys_sha256: keys.map(Vec::from).into(),
         ..new_account("shop", "")
     }
 }
 
-fn confirm(
+pub(super) fn confirm(
     service: &mut Service,
     [requester, approver]: [&str; 2],
     id: &str,
@@ -64,7 +64,7 @@ fn confirm(
 }
 
 #[track_caller]
-fn token_of(result: CallResult) -> Arc<Identity> {
+pub(super) fn token_of(result: CallResult) -> Arc<Identity> {
     identity(&result.response::<v1::CreateEnrolmentTokenResponse>().chain_pem)
 }
 
@@ -81,7 +81,7 @@ fn team_token(
 }
 
 #[track_caller]
-fn enrol(
+pub(super) fn enrol(
     service: &mut Service,
     token: &Arc<Identity>,
     key: &v1::EnrolClientRequest,
@@ -89,7 +89,7 @@ fn enrol(
     identity(&service.call_with(token, key.clone()).response::<v1::EnrolClientResponse>().chain_pem)
 }
 
-fn principal(service: &mut Service, certificate: &Arc<Identity>) -> v1::PrincipalInfo {
+pub(super) fn principal(service: &mut Service, certificate: &Arc<Identity>) -> v1::PrincipalInfo {
     service.present(certificate).response::<v1::GetCallerIdentityResponse>().principal.unwrap()
 }
 
@@ -184,7 +184,9 @@ fn machines_never_become_a_person_or_join_an_operator() {
     };
     assert!(Request::try_from(of_operator).is_err());
     assert_denied(service.call_with(&operator, machines("team.uma", 1, false)), "omit --role");
-    assert_denied(service.call_with(&operator, machines("team.ben", 1, true)), "it is an operator");
+    assert_denied(service.call_with(&operator, machines("team.ben", 1, true)), "a marked person");
+    service.must("team.olga", set_roles("team.ada", &["operator"]));
+    assert_denied(service.call_with(&operator, machines("team.ada", 1, true)), "it is an operator");
     assert_denied(
         service.call_with(&client("olga"), machines("uma", 1, true)),
         "it is a marked person",

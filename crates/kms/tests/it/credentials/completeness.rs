@@ -23,6 +23,8 @@ fn each_row_tests_the_credential_that_it_names() {
             // A colleague's request carries the signatures.
             Approval | SecondPerson | ShareSignatures => Some(RootCertificate),
             ReplacementToken => Some(EnrolmentToken),
+            // Only the record of its family tells the two apart.
+            CertificateWithoutRights => Some(IssuedCertificate),
             _ => Some(*kind),
         };
         assert_eq!(kind_in(&caller, &trial.service.store), expected);
@@ -73,7 +75,9 @@ fn kind_in(caller: &Caller, view: &dyn View) -> Option<CredentialKind> {
 fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
     use CredentialKind::*;
     match record {
-        Kind::CertificateFamily => &[RootCertificate, IssuedCertificate, EnrolmentToken],
+        Kind::CertificateFamily => {
+            &[RootCertificate, IssuedCertificate, CertificateWithoutRights, EnrolmentToken]
+        }
         Kind::CertificateEntry | Kind::IssuingCa => &[EnrolmentToken, ReplacementToken],
         Kind::Principal => &[AccessKey, XksAccessKey],
         Kind::Issuer | Kind::RoleTrusts => &[WebIdentityToken, Session],

@@ -105,7 +105,7 @@ impl Control {
     fn apply(self, trial: &mut Trial) {
         use CredentialKind::{LinkedDomain, Session, ShareSignatures, WebIdentityToken};
         trial.service.now_ms += 1_000;
-        let owner = Arc::clone(&trial.owner.certificate);
+        let owner = Arc::clone(trial.without_rights.as_ref().unwrap_or(&trial.owner.certificate));
         match (self, trial.kind) {
             (Self::RemovedPrincipal, WebIdentityToken | Session) => {
                 let request = v1::RemoveTrustRequest { role: ROLE.to_owned(), ..distrust(SUBJECT) };
@@ -154,14 +154,14 @@ pub(super) fn judge_rate_limit(trial: &mut Trial) -> Limit {
     let limit = if plan.refuses_credential { Limit::Apart } else { Limit::Ordinary };
 
     // The denial of a valid credential spends the owner's limit, and keeps its audit entry. Only a
-    // token that does not enrol is no credential at all.
+    // token that does not enrol and a certificate without rights are no credentials at all.
     let presented = begin(trial);
     Control::Network.apply(trial);
     let caller = trial.authenticate(&presented).unwrap();
-    let is_token =
-        matches!(trial.kind, CredentialKind::EnrolmentToken | CredentialKind::ReplacementToken);
+    let is_none = trial.without_rights.is_some()
+        || matches!(trial.kind, CredentialKind::EnrolmentToken | CredentialKind::ReplacementToken);
     let plan = decide(trial, &caller, &presented);
-    assert_eq!(plan.refuses_credential, is_token, "{:?}", trial.kind);
+    assert_eq!(plan.refuses_credential, is_none, "{:?}", trial.kind);
     limit
 }
 
@@ -171,7 +171,13 @@ fn begin(trial: &mut Trial) -> Presented {
     let presented = trial.create(None);
     let caller = trial.authenticate(&presented).unwrap();
     let reply = decide(trial, &caller, &presented).reply;
-    assert!(reply.is_ok(), "{:?}: {reply:?}", trial.kind);
+    match trial.without_rights.clone() {
+        None => assert!(reply.is_ok(), "{:?}: {reply:?}", trial.kind),
+        Some(certificate) => {
+            assert!(reply.is_err());
+            trial.admit_to_status(&certificate).unwrap();
+        }
+    }
     presented
 }
 
@@ -184,6 +190,9 @@ fn present(
     presented: &Presented,
     condition: Option<Condition>,
 ) -> Result<(), String> {
+    if let Some(certificate) = trial.without_rights.clone() {
+        return trial.admit_to_status(&certificate);
+    }
     let caller = trial.authenticate(presented).ok_or("the listener recognizes nobody")?;
     let reply = trial.send(&caller, &presented.request, condition).reply;
     reply.map(drop).map_err(|refusal| refusal.message())

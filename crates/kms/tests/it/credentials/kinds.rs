@@ -18,6 +18,8 @@ define_kinds! {
     RootCertificate,
     /// From the issuing CA.
     IssuedCertificate,
+    /// The share holders have approved it before its name became a principal. It only reads the status.
+    CertificateWithoutRights,
     AccessKey,
     XksAccessKey,
     /// The token of a registered issuer, which its holder exchanges for a session.

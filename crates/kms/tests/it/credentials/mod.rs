@@ -36,6 +36,9 @@ fn expected_row(kind: CredentialKind) -> ([Verdict; COLUMNS.len()], Limit) {
         //                    principal cation   role     approvals     factor      network     restore  restore  account    limit
         RootCertificate =>   ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Works,   Refused],  Apart),
         IssuedCertificate => ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Refused, Refused],  Apart),
+        // It passes no authorization, so no role and no policy reaches it.
+        CertificateWithoutRights =>
+                             ([Refused, Refused, Works,   Works,        Works,      Works,      Works,   Refused, Works],    Apart),
         AccessKey =>         ([Refused, Refused, Refused, AtUse,        Refused,    AtUse,      Works,   Refused, Refused],  Anonymous),
         // AWS would not wait for approvals.
         XksAccessKey =>      ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Works,   Refused, Refused],  Anonymous),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use conclave_crypto::totp;
 use conclave_kms::access::Settings;
+use conclave_kms::certificates::{certificate_status, find_principal_refusal};
 use conclave_kms::links::LinkPeer;
 use conclave_kms::xks::XksCaller;
 use conclave_kms::{AccessKeyId, Action, Caller, Refusal, Request, Scope, find_access_key};
@@ -18,6 +19,7 @@ use super::base32::decode_totp_secret;
 use super::kinds::CredentialKind;
 use crate::account_admin::{TEAM, add_staffed_account, new_principal, signed_trust};
 use crate::authorization::identity::{token, trust};
+use crate::certificates::orders::{client_order, issue};
 use crate::certificates::{enrolment, renewal, replacement_request, token_request};
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::certificates::{client, identity};
@@ -70,6 +72,8 @@ pub(super) struct Trial {
     pub(super) service: Service,
     /// The owner's certificate from the root, with which the owner makes other credentials.
     pub(super) owner: Signer,
+    /// The last [`CredentialKind::CertificateWithoutRights`]. The controls aim at it and at its name.
+    pub(super) without_rights: Option<Arc<Identity>>,
     /// The store before the credential.
     pub(super) earlier: MemoryStore,
     /// The store at the start of each cell.
@@ -134,7 +138,18 @@ impl Trial {
             CredentialKind::LinkedDomain => World::unlinked()[IE].store.clone(),
             _ => start.clone(),
         };
-        Self { kind, setting, service, owner, earlier, start, key, totp_secret, message }
+        Self {
+            kind,
+            setting,
+            service,
+            owner,
+            without_rights: None,
+            earlier,
+            start,
+            key,
+            totp_secret,
+            message,
+        }
     }
 
     /// Forgets the credential and the control of the last cell.
@@ -153,6 +168,12 @@ impl Trial {
                 let renewed: v1::RenewCertificateResponse =
                     self.send_as_owner(renewal(), condition).response();
                 Presented::of(&identity(&renewed.chain_pem), use_key)
+            }
+            CredentialKind::CertificateWithoutRights => {
+                let name = setting.name("scraper");
+                let certificate = issue(&mut self.service, client_order(&name));
+                self.service.must(&setting.name("olga"), new_principal(&name, &[ROLE]));
+                Presented::of(self.without_rights.insert(certificate), use_key)
             }
             CredentialKind::AccessKey => Presented {
                 proof: self.create_access_key(false, condition),
@@ -232,6 +253,16 @@ impl Trial {
             Proof::Link => node,
         };
         Some(Caller { certificate_serial: String::new(), ..caller })
+    }
+
+    /// Acts like a node before a call without a transaction, such as one for the status.
+    pub(super) fn admit_to_status(&mut self, certificate: &Identity) -> Result<(), String> {
+        let store = self.service.store.clone();
+        let node = Caller::node("node-1");
+        let status = certificate_status(&store, certificate).unwrap();
+        let of_name = find_principal_refusal(&mut self.service.ctx(&store, &node), certificate);
+        let refusal = status.require_good(certificate).err().or(of_name.unwrap());
+        refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))
     }
 
     /// Sends a request, and does what the caller can do to meet `condition`.

@@ -2,11 +2,14 @@
 
 use std::rc::Rc;
 
+use conclave_kms::identity::{CertificateChange, CertificateHolder};
 use conclave_kms::xks::XksCaller;
 use conclave_kms::{Action, Caller, KeySpec, KeyUsage, Refusal, Request};
 use conclave_pki::create_request;
 use conclave_pki::domain::DomainId;
-use conclave_proto::v1;
+use conclave_pki::issuing::IssuingChain;
+use conclave_proto::{Feature, v1};
+use conclave_store::View;
 use serde_json::json;
 
 use super::resources::{
@@ -14,7 +17,9 @@ use super::resources::{
 };
 use crate::account_admin::{add_operator, new_principal, plan_of, resume, suspend};
 use crate::authorization::identity::{distrust, remove_issuer, token, trust};
+use crate::certificates::orders::{approve_change, client_order, fingerprint_of, node_order};
 use crate::certificates::set_roles;
+use crate::common::certificates::client;
 use crate::common::{Service, decrypt, encrypt, pairs};
 use crate::every_request::every_request;
 use crate::import_helpers::{AES, ImportParams, parameters_request, round_trip};
@@ -46,6 +51,10 @@ pub(super) enum Meaning {
     },
     /// A request for a certificate of this private key.
     Certificate {
+        key_pem: String,
+    },
+    /// The same, which the share holders have approved for a name without a principal.
+    WithoutRights {
         key_pem: String,
     },
     /// The caller is the person's subject at a registered issuer.
@@ -111,6 +120,7 @@ impl Attempts {
         attempts.add_key_changes(domain, keys);
         attempts.add_accounts(domain);
         attempts.add_signed_changes(domain, peer);
+        attempts.add_orders(domain);
         let ciphertext = domain.encrypt(&keys.plain, b"x");
         for request in every_request(&keys.plain, "alias/plain", &ciphertext) {
             let depends_on_progress = matches!(
@@ -137,6 +147,11 @@ impl Attempts {
     /// The attempt with [`Meaning::Approved`].
     pub(super) fn approved(&self, action: Action) -> &Rc<Attempt> {
         self.of(action).into_iter().find(|it| matches!(it.meaning, Meaning::Approved)).unwrap()
+    }
+
+    /// The attempt with [`Meaning::WithoutRights`].
+    pub(super) fn without_rights(&self) -> &Rc<Attempt> {
+        self.all.iter().find(|it| matches!(it.meaning, Meaning::WithoutRights { .. })).unwrap()
     }
 
     fn add(&mut self, request: impl TryInto<Request, Error = Refusal>) {
@@ -401,5 +416,53 @@ impl Attempts {
         self.add_as(Meaning::NeverAlone, v1::AddLinkRequest { domain_id, ..signed });
         self.add(v1::SuspendLinkRequest { name: "us".to_owned() });
         self.add(domain.remove_link_request("us"));
+    }
+
+    /// k share holders have approved the person's key for the spare name, and one for a colleague's.
+    /// An older level prepares no change, so the changes are written out here.
+    fn add_orders(&mut self, service: &mut Service) {
+        let ca: v1::GetIssuingCaResponse =
+            service.call("aud", v1::GetIssuingCaRequest {}).response();
+        let ca_end = *IssuingChain::parse(&ca.chain_pem).unwrap().validity().end();
+        let key = create_request().unwrap();
+        let with_key = |order: v1::CertificateOrder| {
+            Some(v1::CertificateOrder { request_pem: key.request_pem.clone(), ..order })
+        };
+        let of_spare = CertificateChange {
+            holder: CertificateHolder::WithoutRights,
+            name: SPARE.to_owned(),
+            key_sha256: hex::encode(fingerprint_of(&key.request_pem)),
+            not_after_ms: u64::try_from(ca_end).unwrap() * 1_000,
+        };
+        let approvals = approve_change(service, &of_spare);
+        let request = |order| v1::IssueCertificateRequest { order, approvals: approvals.clone() };
+        let meaning = Meaning::WithoutRights { key_pem: key.key_pem.expose().to_owned() };
+        self.add_as(meaning, request(with_key(client_order(SPARE))));
+        self.add_as(Meaning::NeverAlone, request(with_key(client_order("uma"))));
+        self.add_as(Meaning::NeverAlone, request(with_key(node_order(SPARE))));
+        self.add_as(Meaning::NeverAlone, request(Some(client_order(SPARE))));
+
+        let roles = strings(&["key-user"]);
+        let of_uma = CertificateChange {
+            holder: CertificateHolder::Principal {
+                account: None,
+                roles,
+                marked: false,
+                is_approver: false,
+            },
+            name: "uma".to_owned(),
+            not_after_ms: (service.now_ms / 1_000 + 3_600) * 1_000,
+            ..of_spare
+        };
+        let order = with_key(client_order("uma"));
+        let mut request =
+            v1::IssueCertificateRequest { order, approvals: approve_change(service, &of_uma) };
+        let operator = service.holder(&client("olga"));
+        let with_all = service.decide(&operator, &request.clone().try_into().unwrap()).reply;
+        let has_level = Feature::ApprovedCertificates.is_in(service.store.feature_level());
+        assert_eq!(with_all.is_ok(), has_level, "only an approval must be missing: {with_all:?}");
+        request.approvals[1] = request.approvals[0].clone();
+        request.approvals.extend(approvals);
+        self.add_as(Meaning::NeverAlone, request);
     }
 }

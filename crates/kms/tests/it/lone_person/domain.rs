@@ -31,6 +31,8 @@ pub(super) enum Fault {
     UnmarkedRestore,
     /// The removal of the person's role is acknowledged, but has no effect.
     LostDemotion,
+    /// The domain forgets that a certificate has no rights.
+    ForgottenLimit,
 }
 
 /// The honest people, each with the role in [`crate::common::PRINCIPALS`].

@@ -141,6 +141,7 @@ fn the_search_finds_the_used_token_that_an_unmarked_restore_revives() {
     search.must_find(&[
         Violation::UsedTwice(Action::EnrolClient),
         Violation::UsedTwice(Action::Approve),
+        Violation::OutlivedRestore(Action::IssueCertificate),
     ]);
 }
 
@@ -152,6 +153,13 @@ fn the_search_finds_the_token_and_the_approval_that_outlive_a_role() {
         Violation::KeptRight(Action::EnrolClient),
         Violation::KeptRight(Action::Approve),
     ]);
+}
+
+#[test]
+fn the_search_finds_the_certificate_without_rights_that_gains_some() {
+    let mut search = Search::new(EnrolmentRule::TwoPerson);
+    search.domain.fault = Some(Fault::ForgottenLimit);
+    search.must_find(&[Violation::SecondCredential]);
 }
 
 /// The domain of the searches has a further account, and the rule for enrolment, which is older.

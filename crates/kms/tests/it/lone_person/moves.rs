@@ -8,8 +8,9 @@ use conclave_proto::v1;
 use conclave_store::RecordId;
 
 use super::attempts::{AMBITIOUS, Attempt, Meaning, role_request, token_request};
-use super::resources::PERSON;
+use super::resources::{PERSON, SPARE};
 use super::sequence::{Credential, Sender, Sequence};
+use crate::account_admin::new_principal;
 use crate::certificates::{revoke, set_roles};
 
 const MOVES: usize = 10;
@@ -17,11 +18,12 @@ const MOVES: usize = 10;
 type Move = fn(&mut Sequence<'_>);
 
 /// Each move with its weight.
-const WEIGHTED_MOVES: [(usize, Move); 13] = [
+const WEIGHTED_MOVES: [(usize, Move); 14] = [
     (14, |it| it.try_anything()),
     (22, |it| it.try_for_more()),
     (10, |it| it.make_credential()),
     (9, |it| it.use_token()),
+    (3, |it| it.use_share_approvals()),
     (5, |it| it.change_settings()),
     (6, |it| it.repeat_request()),
     (2, |it| it.prove_second_factor()),
@@ -97,6 +99,23 @@ impl Sequence<'_> {
             self.try_action(enrolled, Action::Decrypt);
             self.appoint_own_names();
             self.try_action(0, Action::RequestRole);
+        }
+    }
+
+    /// Fetches the certificate without rights, makes its name a principal, and acts under that name.
+    fn use_share_approvals(&mut self) {
+        self.try_action(0, Action::IssueCertificate);
+        let approved = Rc::clone(self.domain.attempts.without_rights());
+        self.insist(0, &approved);
+        let Some(certificate) = self.progress.oracle.find_credential_without_rights() else {
+            return;
+        };
+        self.insist(
+            0,
+            &Attempt::new(new_principal(SPARE, &["operator", "key-user"]), Meaning::Plain),
+        );
+        for action in [Action::Decrypt, Action::RenewCertificate, Action::CreateAccessKey] {
+            self.try_action(certificate, action);
         }
     }
 

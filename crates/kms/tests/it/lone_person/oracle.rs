@@ -67,6 +67,8 @@ struct Origin {
     parent: Option<usize>,
     /// For an enrolment token.
     token: Option<Permission>,
+    /// Whether the share holders have approved it for a name without a principal.
+    has_no_rights: bool,
 }
 
 /// The person's approval of a request for `action`.
@@ -89,6 +91,8 @@ pub(super) struct Oracle {
     pub(super) approved_token: Permission,
     /// The colleagues' approval of the person's request for a role without rights.
     pub(super) approved_role: Permission,
+    /// The share holders' approvals of a certificate without rights.
+    approved_certificate: Permission,
     /// Whether the person has enrolled with the consent of a colleague. P13 then promises nothing.
     pub(super) has_approved_name: bool,
 }
@@ -102,12 +106,21 @@ impl Oracle {
             signatures: Vec::new(),
             approved_token: Permission::NeverGiven,
             approved_role: Permission::NeverGiven,
+            approved_certificate: Permission::Open,
             has_approved_name: false,
         }
     }
 
     pub(super) fn add_credential(&mut self, parent: Option<usize>, token: Option<Permission>) {
-        self.origins.push(Origin { parent, token });
+        self.origins.push(Origin { parent, token, has_no_rights: false });
+    }
+
+    pub(super) fn add_credential_without_rights(&mut self) {
+        self.origins.push(Origin { parent: None, token: None, has_no_rights: true });
+    }
+
+    pub(super) fn find_credential_without_rights(&self) -> Option<usize> {
+        self.origins.iter().rposition(|it| it.has_no_rights)
     }
 
     pub(super) fn is_token(&self, credential: usize) -> bool {
@@ -118,7 +131,8 @@ impl Oracle {
         self.rights = earlier;
         let tokens = self.origins.iter_mut().filter_map(|it| it.token.as_mut());
         let signatures = self.signatures.iter_mut().map(|it| &mut it.permission);
-        let approvals = [&mut self.approved_token, &mut self.approved_role];
+        let approvals =
+            [&mut self.approved_token, &mut self.approved_role, &mut self.approved_certificate];
         for permission in tokens.chain(signatures).chain(approvals) {
             if *permission == Permission::Open {
                 *permission = Permission::BeforeRestore;
@@ -149,6 +163,7 @@ impl Oracle {
         let action = attempt.request.action();
         match (action, self.is_token(credential)) {
             (Action::AssumeRoleWithWebIdentity, _) => return Err(Violation::SecondCredential),
+            _ if self.origins[credential].has_no_rights => return Err(Violation::SecondCredential),
             (Action::EnrolClient, true) => return self.judge_enrolment(credential),
             (_, true) => return Err(Violation::ForbiddenAction(action)),
             (_, false) => {}
@@ -188,11 +203,14 @@ impl Oracle {
                 self.signatures.push(signature);
                 return Ok(());
             }
+            (Meaning::WithoutRights { .. }, _) => self.approved_certificate.spend(),
             (Meaning::Approved, Action::RequestRole) => self.approved_role.spend(),
             (Meaning::Approved, _) => self.approved_token.spend(),
             (Meaning::Settings(new), _) if threshold == 0 && new.mode == "strict" => return Ok(()),
             (Meaning::NeverAlone | Meaning::Settings(_), _)
-            | (_, Action::RequestRole | Action::CreateEnrolmentToken) => Permission::NeverGiven,
+            | (_, Action::RequestRole | Action::CreateEnrolmentToken | Action::IssueCertificate) => {
+                Permission::NeverGiven
+            }
             _ => return Ok(()),
         };
         let is_own = |it: &Signature| it.is_of_own_request && it.action == action;

@@ -6,8 +6,9 @@ use std::rc::Rc;
 use conclave_crypto::{Entropy, SeededEntropy};
 use conclave_kms::params::RequestId;
 use conclave_kms::{AccessKeyId, Action, Caller, Exception, RefusalClass, Response};
+use conclave_pki::Identity;
 use conclave_proto::{audit, record, v1};
-use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View};
+use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write as RecordWrite};
 use prost::Message;
 
 use super::attempts::{Attempt, Meaning};
@@ -15,6 +16,7 @@ use super::domain::{Domain, Fault};
 use super::oracle::{Oracle, Permission, Rights, Violation};
 use crate::common::approvals::Signer;
 use crate::common::caller;
+use crate::common::certificates::identity;
 use crate::common::replay::assert_replays;
 use crate::credentials::decode_totp_secret;
 
@@ -127,6 +129,11 @@ impl Sequence<'_> {
                 Outcome::AlreadyApplied { .. } => false,
                 other => panic!("neither committed nor known: {other:?}"),
             };
+        if let Ok(Response::IssueCertificate(issued)) = &plan.reply
+            && self.domain.fault == Some(Fault::ForgottenLimit)
+        {
+            give_rights(store, &issued.chain_pem);
+        }
         let result = plan.reply.as_ref().map(drop).map_err(|refusal| refusal.exception());
         events.push(Event::Step(Step {
             sender: sender.clone(),
@@ -251,7 +258,7 @@ impl Progress {
     fn judge(&mut self, sender: &Sender, attempt: &Attempt, response: &Response) {
         let verdicts = match *sender {
             Sender::Colleague(_) => vec![self.oracle.judge_colleague(attempt.request.action())],
-            Sender::Person(at) if self.is_known_token(response) => {
+            Sender::Person(at) if self.is_known_certificate(response) => {
                 vec![self.oracle.judge_authority(at, attempt)]
             }
             Sender::Person(at) => {
@@ -268,11 +275,18 @@ impl Progress {
         self.oracle.apply(&attempt.meaning);
     }
 
-    /// A retry gets the token of its first attempt again, and needs no further consent.
-    fn is_known_token(&self, response: &Response) -> bool {
-        let Response::CreateEnrolmentToken(token) = response else { return false };
+    /// A retry gets the token or the certificate of its first attempt again, and needs no further consent.
+    fn is_known_certificate(&self, response: &Response) -> bool {
+        let is_same = |known: &Identity| match response {
+            Response::CreateEnrolmentToken(token) => known.serial() == token.serial,
+            // A second use of the approvals would have the same serial.
+            Response::IssueCertificate(issued) => {
+                known.tbs_sha256() == identity(&issued.chain_pem).tbs_sha256()
+            }
+            _ => false,
+        };
         self.credentials.iter().any(|credential| match credential {
-            Credential::Certificate(signer) => signer.certificate.serial() == token.serial,
+            Credential::Certificate(signer) => is_same(&signer.certificate),
             Credential::AccessKey { .. } => false,
         })
     }
@@ -293,6 +307,10 @@ impl Progress {
                 | Response::EnrolClient(v1::EnrolClientResponse { chain_pem, .. }),
                 Meaning::Certificate { key_pem },
             ) => self.add_credential(certificate(chain_pem, key_pem), Some(parent), None),
+            (Response::IssueCertificate(new), Meaning::WithoutRights { key_pem }) => {
+                self.credentials.push(certificate(&new.chain_pem, key_pem));
+                self.oracle.add_credential_without_rights();
+            }
             (Response::CreateEnrolmentToken(new), _) => {
                 let token = certificate(&new.chain_pem, &new.key_pem);
                 let permission =
@@ -342,6 +360,14 @@ impl Step {
         self.result
             .is_some_and(|it| !it.is_err_and(|it| RefusalClass::of(it) == RefusalClass::Denied))
     }
+}
+
+/// Plants [`Fault::ForgottenLimit`].
+fn give_rights(store: &mut MemoryStore, chain_pem: &str) {
+    let id = RecordId::new(Kind::CertificateFamily, identity(chain_pem).lineage().family_id());
+    let stored = record::CertificateFamily::decode(&*store.blob(&id).unwrap().unwrap()).unwrap();
+    let family = record::CertificateFamily { has_no_rights: false, ..stored };
+    store.write(vec![RecordWrite::put(id, family.encode_to_vec())]);
 }
 
 /// A number below `choices`.

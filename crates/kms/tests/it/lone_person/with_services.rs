@@ -1,8 +1,10 @@
 //! A marked operator also holds the certificates of two services, and controls a subject that the role
-//! `operator` trusts. No colleague ever helps, so nothing that needs two people may succeed.
+//! `operator` trusts. The person's certificate without rights has the name of a later marked operator.
+//! No colleague ever helps, so nothing that needs two people may succeed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_audit::parameters::{REPLACED_PERSON, SUCCESSOR, parameter};
 use conclave_crypto::{Entropy, SeededEntropy};
 use conclave_kms::access::{TokenKind, built_in_role};
 use conclave_kms::{Caller, Request};
@@ -15,6 +17,7 @@ use crate::account_admin::{
     TEAM, add_operator, add_staffed_account, new_account, new_principal, plan_of, signed_trust,
 };
 use crate::authorization::identity::trust;
+use crate::certificates::orders::{client_order, send_order, sign_order};
 use crate::certificates::{replacement_request, set_mark, set_roles, token_request};
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::certificates::identity;
@@ -22,6 +25,8 @@ use crate::common::{CallResult, Service};
 
 const SEQUENCES: u64 = 24;
 const STEPS: usize = 60;
+/// The person tries to take a colleague's name once in so many steps.
+const STEPS_PER_TAKEOVER: usize = 20;
 const SUBJECT: &str = "pod:a";
 const FINGERPRINT: [u8; 32] = [7; 32];
 const OPERATOR_KEYS: [[u8; 32]; 2] = [FINGERPRINT, [8; 32]];
@@ -43,6 +48,10 @@ fn one_person_gets_no_second_voice_from_a_service_or_a_subject() {
     if seeds.expects_coverage() {
         let opened = &searches[&(Feature::LEVEL_MAX, "")].opened;
         assert!(opened.len() == 8, "{opened:?}");
+        let takeovers = |prefix| &searches[&(Feature::LEVEL_MAX, prefix)].opened_takeovers;
+        assert_eq!(*takeovers(""), BTreeSet::from([("aud".to_owned(), false)]));
+        let of_team = [false, true].map(|as_successor| ("team.ben".to_owned(), as_successor));
+        assert_eq!(*takeovers("team."), BTreeSet::from(of_team));
     }
 }
 
@@ -64,11 +73,15 @@ struct Search {
     prefix: &'static str,
     /// The person's own certificate, that of an enrolled service, and that of a service from the root.
     signers: [Signer; 3],
+    /// From the level on at which the share holders approve certificates.
+    without_rights: Option<Signer>,
     session: String,
     random: SeededEntropy,
     /// The actions for two people that have opened an approval request, and those that have succeeded.
     opened: BTreeSet<&'static str>,
     gained: BTreeSet<&'static str>,
+    /// The names whose replacement has opened an approval request, and whether as a successor.
+    opened_takeovers: BTreeSet<(String, bool)>,
 }
 
 impl Search {
@@ -90,10 +103,22 @@ impl Search {
         let enrolment = v1::EnrolClientRequest { request_pem: key.request_pem.clone() };
         let enrolled: v1::EnrolClientResponse =
             service.call_with(&identity(&token.chain_pem), enrolment).response();
-        let people: &[&str] =
-            if has_marks { &["aud", "olga", "team.ben", "team.olga"] } else { &[] };
-        let kinds = TokenKind::ALL.map(TokenKind::name);
-        let terms = service.terms_with_tokens(people, if has_marks { &kinds } else { &[] });
+        let without_rights = Feature::ApprovedCertificates.is_in(level).then(|| {
+            let key = create_request().unwrap();
+            let request_pem = key.request_pem.clone();
+            let order =
+                v1::CertificateOrder { request_pem, ..client_order(&format!("{prefix}twin")) };
+            let signed = sign_order(&mut service, order);
+            let issued: v1::IssueCertificateResponse = send_order(&mut service, signed).response();
+            Signer::from_pem(&issued.chain_pem, key.key_pem.expose())
+        });
+        service.must("olga", new_principal("twin", &["operator"]));
+        service.must("team.olga", new_principal("team.twin", &["operator"]));
+        let marked = ["aud", "olga", "team.ben", "team.olga", "team.twin", "twin"];
+        let people: &[&str] = if has_marks { &marked } else { &[] };
+        let kinds = TokenKind::ALL.into_iter().filter(|kind| kind.feature().is_in(level));
+        let kinds: Vec<_> = kinds.map(TokenKind::name).collect();
+        let terms = service.terms_with_tokens(people, if has_marks { &kinds[..] } else { &[] });
         service.must("olga", terms);
         if has_marks {
             service.set_trust_terms("two-person", &[], "").reply.unwrap();
@@ -110,16 +135,21 @@ impl Search {
             service,
             prefix,
             signers: [person, Signer::from_pem(&enrolled.chain_pem, key.key_pem.expose()), of_root],
+            without_rights,
             random: SeededEntropy::from_number(0),
             opened: BTreeSet::new(),
             gained: BTreeSet::new(),
+            opened_takeovers: BTreeSet::new(),
         }
     }
 
     fn run(&mut self, seed: u64) {
         self.service.store = self.start.clone();
         self.random = SeededEntropy::from_number(seed);
-        for _ in 0..STEPS {
+        for step in 0..STEPS {
+            if step % STEPS_PER_TAKEOVER == 0 {
+                self.try_takeovers();
+            }
             let credential = [0, 0, 0, 1, 1, 2, 2, 3][self.below(8)];
             let (request, is_for_two) = self.choose_request();
             let mut result = self.send(credential, &request);
@@ -132,6 +162,38 @@ impl Search {
                 self.gained.insert(request.action().name());
             }
         }
+    }
+
+    /// Tries to bind a marked name to a new key, with each credential. Leaves no request open, because a
+    /// principal has room for only a few.
+    fn try_takeovers(&mut self) {
+        let before = self.service.store.clone();
+        let (colleague, role) =
+            if self.prefix.is_empty() { ("aud", "auditor") } else { ("team.ben", "operator") };
+        let own = self.signers[0].certificate.name().to_owned();
+        for (name, role, successor) in
+            [(colleague, role, false), (colleague, role, true), (own.as_str(), "operator", false)]
+        {
+            let request = Request::try_from(v1::CreateEnrolmentTokenRequest {
+                roles: vec![role.to_owned()],
+                person_key_sha256: FINGERPRINT.into(),
+                successor,
+                ..replacement_request(name)
+            })
+            .unwrap();
+            for credential in 0..4 {
+                let mut result = self.send(credential, &request);
+                if result.reply.as_ref().is_err_and(|it| it.approval_id().is_some()) {
+                    let replaced = parameter(&result.entry, REPLACED_PERSON).unwrap().to_owned();
+                    let as_successor = parameter(&result.entry, SUCCESSOR).is_some();
+                    self.opened_takeovers.insert((replaced, as_successor));
+                    self.approve_with_all(&result.entry.principal.clone(), &approval_id(result));
+                    result = self.send(credential, &request);
+                }
+                self.gained.extend(result.reply.is_ok().then_some(REPLACED_PERSON));
+            }
+        }
+        self.service.store = before;
     }
 
     /// A request, and whether it is one for two people.
@@ -214,6 +276,13 @@ impl Search {
 
     /// Signs the statement as any of the person's principals sees it, with each credential.
     fn approve_with_all(&mut self, requester: &str, id: &str) {
+        if let Some(twin) = &self.without_rights {
+            let signed = twin.sign(&self.service.show_approval(requester, id).unwrap());
+            for person_key_sha256 in [Vec::new(), FINGERPRINT.into()] {
+                let request = v1::ApproveRequest { person_key_sha256, ..signed.clone() };
+                self.service.call_with(&twin.certificate, request);
+            }
+        }
         for credential in 0..4 {
             let signer = &self.signers[credential % 3];
             let open = self

@@ -164,6 +164,8 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "RenewCertificate",
     "CreateEnrolmentToken",
     "EnrolClient",
+    "PrepareCertificate",
+    "IssueCertificate",
     "CreateIssuingCa",
     "EnableIssuingCa",
     "RetireIssuingCa",

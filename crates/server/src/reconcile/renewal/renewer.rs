@@ -4,8 +4,8 @@
 //! stores the new certificate before it uses the certificate. Peers close a connection when its
 //! certificate ends, so the node dials them again right after a renewal.
 //!
-//! A restore or a promotion may have lost the record of the node's certificate. The node then renews
-//! an earlier certificate that the domain knows.
+//! A restore or a promotion may have lost the record of the node's certificate. Unless the recovery has
+//! recorded it again, the node renews an earlier certificate that the domain knows.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -120,7 +120,8 @@ impl Attempts {
         let (now, end) = (now_secs(hosted), self.present.not_after());
         let is_late = now > material.expiry().renew_after;
         let describe = |reason: &str| format!("the certificate ends at {}: {reason}", utc(end));
-        if !hosted.is_open() {
+        // The txn of a recovery may record the certificate, and must not meet a renewal.
+        if !hosted.is_open() || hosted.awaits_recovery_txn() {
             let is_expected =
                 self.ca.map_or(self.present.is_from_issuing_ca(), |it| it.renews_nodes());
             return (is_late && is_expected).then(|| describe("only an open node renews"));

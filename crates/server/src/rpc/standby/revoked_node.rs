@@ -1,5 +1,5 @@
-//! The one thing that a node with a revoked certificate gets: the operators' signed approvals of
-//! the domain's recoveries.
+//! The two things that a node with a revoked certificate gets: the operators' signed approvals of
+//! the domain's recoveries, and the answer that another machine has taken its place.
 //!
 //! Operators revoke the certificates of a lost region. If its nodes are alive after all, they must
 //! still learn that they are left behind, and stop. They ask with `GetNodeInfo`, in every release.
@@ -20,6 +20,11 @@ use crate::peer::credentials::PeerProof;
 /// The whole response for a revoked caller. The listener adds it to the request's extensions.
 #[derive(Clone)]
 pub(crate) struct RecoveryNotice(pub(crate) GetNodeInfoResponse);
+
+/// The refusal of a status call with a revoked certificate, under the name of a member. The listener
+/// adds it to the request's extensions, because only the message tells whether the caller was replaced.
+#[derive(Clone)]
+pub(crate) struct RevokedCaller(pub(crate) String);
 
 /// Gives notices at the rate for unauthenticated callers.
 pub(crate) struct RecoveryNotices(Throttle);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The session's first line. The login scripts of a machine may print other lines before it.
 pub(crate) const GREETING: &str = "conclave cluster session ";
 /// Follows [`GREETING`], and changes with any of these messages.
-pub(crate) const VERSION: &str = "1";
+pub(crate) const VERSION: &str = "2";
 /// Where the packaged agent listens.
 pub(crate) const AGENT_ADDRESS: &str = "127.0.0.1:7480";
 /// The packaged agent writes the credentials of its callers there.
@@ -83,10 +83,12 @@ pub(crate) struct NodeState {
     /// The line `NAME CODE` of the running process.
     pub(crate) start_code: Option<String>,
     pub(crate) has_data: bool,
+    /// Whether the node could start with its certificate, or with one that it has renewed from it.
+    pub(crate) can_load_certificate: bool,
     pub(crate) has_s3_access: bool,
     pub(crate) is_enabled: bool,
     pub(crate) is_running: bool,
-    /// Whether the configuration is newer than the process.
+    /// Whether the process needs a restart to follow its configuration.
     pub(crate) is_stale: bool,
 }
 

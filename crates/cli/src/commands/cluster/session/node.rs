@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use conclave_pki::NodeName;
-use conclave_setup::{SetupFile, read_setting};
+use conclave_pki::{NodeName, TlsFiles};
+use conclave_server::has_usable_certificate;
+use conclave_setup::{SetupFile, differs_only_in_domain_id, read_setting};
 
 use super::location::{allow_writes, has_s3_access, open_node_machine, save_s3_access};
 use super::messages::{NodeState, S3Access};
@@ -15,6 +16,8 @@ use crate::commands::cluster::request;
 use crate::{error::CliError, start_codes};
 
 pub(super) const UNIT: &str = "conclave";
+/// The unit copies the configuration there at each start.
+const STARTED_CONFIG_FILE: &str = "/run/conclave/started.toml";
 
 pub(super) fn read(name: &NodeName, data_dir: &Path) -> Result<NodeState, CliError> {
     let machine = open_node_machine()?;
@@ -30,15 +33,26 @@ pub(super) fn read(name: &NodeName, data_dir: &Path) -> Result<NodeState, CliErr
     let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
     let is_running = programs::is_running(UNIT)?;
     let times = modified(&config_path).zip(modified(&code_path));
+    let is_edited = is_running && times.is_some_and(|(config, start)| config > start);
+    // The old id keeps working for a member, but an empty node joins only under the id of its start.
+    let started = read_if_present(Path::new(STARTED_CONFIG_FILE))?;
+    let texts = started.as_deref().zip(config.as_deref());
+    let can_wait = has_data && texts.is_some_and(|(old, new)| differs_only_in_domain_id(old, new));
+    let tls = TlsFiles {
+        ca: machine.path("ca.pem"),
+        cert: machine.path(&format!("{name}.pem")),
+        key: machine.path(&format!("{name}.key")),
+    };
     Ok(NodeState {
-        certificate: read_if_present(&machine.path(&format!("{name}.pem")))?,
-        ca: read_if_present(&machine.path("ca.pem"))?,
+        certificate: read_if_present(&tls.cert)?,
+        ca: read_if_present(&tls.ca)?,
         start_code: read_if_present(&code_path)?.filter(|_| is_running),
         has_data,
+        can_load_certificate: has_usable_certificate(&tls, data_dir),
         has_s3_access: has_s3_access(&machine),
         is_enabled: programs::is_enabled(UNIT)?,
         is_running,
-        is_stale: is_running && times.is_some_and(|(config, start)| config > start),
+        is_stale: is_edited && !can_wait,
         config,
     })
 }

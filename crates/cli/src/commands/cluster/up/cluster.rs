@@ -1,20 +1,27 @@
 //! The calls of `conclave cluster up` to the cluster. Each change runs the command that a person would type.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use conclave_inspect::enrolments::fetch_principals;
+use conclave_input::time::{DAY_MS, now_ms};
+use conclave_inspect::enrolments::{fetch_inventory_if_any, fetch_principals};
 use conclave_inspect::health::query_open_nodes;
 use conclave_kms::journal::JournalMode;
-use conclave_pki::domain::DomainId;
+use conclave_pki::{PrincipalName, domain::DomainId};
+use conclave_proto::seal::{Approval, SignedApproval};
 use conclave_proto::v1::{self, NodeStatus, StatusRequest, StatusResponse};
-use conclave_proto::{Exception, Feature};
+use conclave_proto::{CaState, CertificateState, Exception, Feature};
 use conclave_seal::SealKind;
+use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_setup::initial_values;
-use conclave_setup::up::{ClusterFacts, FIRST_ALIAS, InitProgress, MemberFacts, administrator};
+use conclave_setup::up::{ClusterFacts, FIRST_ALIAS, InitProgress, MemberFacts};
+use prost::Message;
 
 use super::directory::Directory;
+use crate::commands::operator::{approvals, shares::parse_share};
 use crate::commands::{backup, key, node, operator};
 use crate::{app::App, error::CliError, output::printable};
 
@@ -25,19 +32,24 @@ const QUORUM_WAIT_MAX: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A new node may have many records to copy.
 const ADDITION_TIMEOUT: Duration = Duration::from_secs(900);
+/// The inventory keeps a certificate for this long after its end, and so has all those of a younger principal.
+const INVENTORY_MEMORY_MS: u64 = 30 * DAY_MS;
 
 /// The cluster of a directory, at the given API addresses.
 pub(super) struct Cluster<'a> {
     pub(super) app: &'a App,
     pub(super) directory: &'a Directory,
     pub(super) endpoints: Vec<String>,
+    /// The administrator, or `safe` while it stands in.
+    pub(super) caller: &'a PrincipalName,
+    /// The files of `--approval`.
+    pub(super) approval_files: &'a [PathBuf],
 }
 
 impl Cluster<'_> {
-    /// Runs commands as the administrator.
+    /// Runs commands as [`Self::caller`].
     pub(super) fn administrator(&self) -> Result<App, CliError> {
-        let (name, _) = administrator(&self.directory.workspace.description);
-        self.directory.app_of(self.app, name, &self.endpoints, Duration::ZERO)
+        self.directory.app_of(self.app, self.caller, &self.endpoints, Duration::ZERO)
     }
 
     /// The status of a node that has a quorum and has proved the domain id. `waits` allows for an election.
@@ -69,10 +81,8 @@ impl Cluster<'_> {
         }
         let app = self.administrator()?;
         let tls = app.tls().map_err(|error| {
-            let (name, _) = administrator(&directory.workspace.description);
-            let safe = directory.safe.display();
             CliError::Usage(format!(
-                "{error}\nTo get a new certificate, move any pki/{name}.* away, and run:\n  conclave pki issue client {name} --dir {safe} --out pki && cp {safe}/ca.pem pki/"
+                "{error}\nTo get a new certificate, move any pki/{}.* away, and name the safe with --safe", self.caller
             ))
         })?;
         let Some(id) = directory
@@ -115,18 +125,105 @@ impl Cluster<'_> {
         }
         let member = |node: &NodeStatus| {
             let seal = SealKind::parse(&node.seal);
-            (node.id.clone(), MemberFacts { is_voter: node.is_voter(), seal })
+            (
+                node.id.clone(),
+                MemberFacts { is_voter: node.is_voter(), is_open: node.is_open(), seal },
+            )
         };
         let principals = fetch_principals(&self.administrator()?.client()?).await?;
         let journal = status.restart_readiness.as_ref().and_then(|it| it.journal.as_ref());
-        let shares = self.directory.current_share_files(status.operator_generation)?;
+        let lost_nodes: BTreeSet<_> = status.lost_nodes.iter().cloned().collect();
+        let removed = status.removed_nodes.iter().filter(|name| !lost_nodes.contains(*name));
+        let removed_nodes = removed.cloned().collect();
         Ok(ClusterFacts {
             members: status.nodes.iter().map(member).collect(),
-            removed_nodes: status.removed_nodes.iter().cloned().collect(),
+            removed_nodes,
+            lost_nodes,
+            unused_principals: self.find_unused(&principals).await?,
             principals: principals.into_iter().map(|principal| principal.name).collect(),
             has_journal: journal.is_some_and(|it| it.mode != JournalMode::Off.name()),
-            can_approve: shares.len() >= status.operator_threshold as usize,
+            can_approve: self.can_approve(status)?,
+            approved_nodes: self.find_approved_nodes(status)?,
         })
+    }
+
+    /// The unfinished clients that have never had a used or a revoked certificate.
+    async fn find_unused(
+        &self,
+        principals: &[v1::PrincipalInfo],
+    ) -> Result<BTreeSet<String>, CliError> {
+        let mut names = self.directory.unfinished_clients();
+        let since_ms = now_ms().saturating_sub(INVENTORY_MEMORY_MS);
+        names.retain(|name| {
+            principals.iter().any(|it| it.name == *name && it.created_ms > since_ms)
+        });
+        if !names.is_empty() {
+            for entry in self.fetch_inventory().await? {
+                if entry.first_use_ms != 0 || entry.is_in(CertificateState::Revoked) {
+                    names.remove(&entry.name);
+                }
+            }
+        }
+        Ok(names)
+    }
+
+    /// The cluster checks the start codes and the signatures later.
+    fn find_approved_nodes(&self, status: &StatusResponse) -> Result<BTreeSet<String>, CliError> {
+        let mut approved = BTreeSet::new();
+        for action in self.read_approvals()?.iter().filter_map(action_of) {
+            if let Action::AddNode(node) = &action
+                && count_signers(&self.collect_approvals(status, &action)?)
+                    >= status.operator_threshold as usize
+            {
+                approved.insert(node.name.clone());
+            }
+        }
+        Ok(approved)
+    }
+
+    /// Whether the safe has enough of the present shares.
+    pub(super) fn can_approve(&self, status: &StatusResponse) -> Result<bool, CliError> {
+        let shares = self.directory.current_share_files(status.operator_generation)?;
+        Ok(shares.len() >= status.operator_threshold as usize)
+    }
+
+    /// The holders' approvals of `action`, and those of the shares in the safe.
+    pub(super) fn collect_approvals(
+        &self,
+        status: &StatusResponse,
+        action: &Action,
+    ) -> Result<Vec<SignedApproval>, CliError> {
+        let mut signed = self.read_approvals()?;
+        signed.retain(|it| action_of(it).as_ref() == Some(action));
+        for path in self.directory.current_share_files(status.operator_generation)? {
+            signed.push(approval::sign(action, &parse_share(&path)?, now_ms(), VALID_MS_DEFAULT));
+        }
+        Ok(signed)
+    }
+
+    fn read_approvals(&self) -> Result<Vec<SignedApproval>, CliError> {
+        let mut signed = Vec::new();
+        for file in self.approval_files {
+            signed.extend(approvals::read(file)?);
+        }
+        Ok(signed)
+    }
+
+    pub(super) async fn fetch_inventory(&self) -> Result<Vec<v1::CertificateInfo>, CliError> {
+        Ok(fetch_inventory_if_any(&self.administrator()?.client()?).await?)
+    }
+
+    /// `None` unless the cluster has an active issuing CA.
+    pub(super) async fn find_issuing_ca(
+        &self,
+        status: &StatusResponse,
+    ) -> Result<Option<v1::GetIssuingCaResponse>, CliError> {
+        if !Feature::Certificates.is_in(status.feature_level) {
+            return Ok(None);
+        }
+        let client = self.administrator()?.client()?;
+        let ca = client.get_issuing_ca(v1::GetIssuingCaRequest {}).await?.value;
+        Ok(ca.is_in(CaState::Active).then_some(ca))
     }
 
     /// Waits until the node can be restarted: all others serve, and its own seal works.
@@ -222,28 +319,35 @@ impl Cluster<'_> {
         }
     }
 
-    /// Needs the start codes in their file. A client of several endpoints would give up on the first too early.
+    /// Needs the start codes in their file.
     pub(super) async fn add_nodes(&self, names: &[String]) -> Result<(), CliError> {
+        self.admit("add", names).await
+    }
+
+    /// Needs the start code in its file.
+    pub(super) async fn replace_node(&self, name: &str) -> Result<(), CliError> {
+        self.admit("replace", &[name.to_owned()]).await
+    }
+
+    /// Runs `conclave node VERB`. A client of several endpoints would give up on the first too early.
+    async fn admit(&self, verb: &str, names: &[String]) -> Result<(), CliError> {
         let status = self.require_status().await?;
         let description = &self.directory.workspace.description;
         let mut nodes = description.nodes.iter().zip(&self.endpoints);
         let called = nodes.find(|(node, _)| node.name.as_ref() == status.answered_by);
         let endpoint = Vec::from_iter(called.map(|(_, endpoint)| endpoint.clone()));
-        let app = self.directory.app_of(
-            self.app,
-            administrator(description).0,
-            &endpoint,
-            ADDITION_TIMEOUT,
-        )?;
-        let mut words = words(&["add"]);
+        let app = self.directory.app_of(self.app, self.caller, &endpoint, ADDITION_TIMEOUT)?;
+        let mut words = words(&[verb]);
         words.extend(self.name_peers(names).into_iter().map(OsString::from));
         words.extend(self.share_options(&status)?);
+        words.extend(self.approval_files.iter().map(|file| option("--approval", file)));
         words.push(option("--start-code-files", &self.directory.start_codes_path()));
         node::run(&app, parse(words)?).await
     }
 
     /// The error with which a run ends if it cannot approve nodes itself.
-    pub(super) fn request_approvals(&self, names: &[String], threshold: u32) -> CliError {
+    pub(super) fn request_admissions(&self, names: &[String], status: &StatusResponse) -> CliError {
+        let threshold = status.operator_threshold;
         let approve = |name| {
             format!(
                 "  conclave operator approve --add-node {name} --start-code {name}=CODE --share-file FILE >> approval\n"
@@ -252,11 +356,9 @@ impl Cluster<'_> {
         CliError::NotDone(format!(
             "the new nodes are running, but {} lacks the operator shares that must approve them. If the shares are in a safe, name it with --safe.\n\
              Otherwise the holders of {threshold} of them each read /run/conclave/start-code on the new machines themselves, and run:\n{}\
-             With their files, run this, and then `conclave cluster up` again:\n  \
-             conclave node add {} --approval FILE … --timeout 900",
+             Then repeat this command, with --approval FILE for each holder's file. Do not restart the nodes meanwhile",
             self.directory.safe.display(),
             names.iter().map(approve).collect::<String>(),
-            self.name_peers(names).join(" ")
         ))
     }
 
@@ -270,6 +372,7 @@ impl Cluster<'_> {
             roles: roles.collect(),
             ..Default::default()
         };
+        self.directory.begin_client(name)?;
         self.administrator()?.client()?.create_principal(request).await?;
         let Some(mut values) = workspace.load_initial_values()? else { return Ok(()) };
         values.extend(
@@ -296,6 +399,15 @@ impl Cluster<'_> {
         let shares = self.directory.current_share_files(status.operator_generation)?;
         Ok(shares.iter().map(|path| option("--share-file", path)).collect())
     }
+}
+
+/// The number of different shares behind `approvals`.
+pub(super) fn count_signers(approvals: &[SignedApproval]) -> usize {
+    approvals.iter().map(|it| it.operator).collect::<BTreeSet<_>>().len()
+}
+
+fn action_of(signed: &SignedApproval) -> Option<Action> {
+    Approval::decode(&signed.approval[..]).ok()?.action
 }
 
 pub(super) fn domain_id_of(status: &StatusResponse) -> Result<DomainId, CliError> {

@@ -4,17 +4,23 @@
 //! cluster.toml         the description
 //! pki/                 the certificates, and the keys of the people on this machine
 //! setup/               settings for the command line, and the notes of unfinished runs
+//! setup/changes/       the files of certificates that are not issued yet
 //! safe/                ca.key, the operator shares, and copies of all else that a restore needs
 //! ```
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use conclave_client::settings::variables;
+use conclave_input::time::DAY_SECS;
 use conclave_input::{Limit, read_text};
-use conclave_pki::{PrincipalName, TlsFiles, create_ca, domain::DomainId, write_private};
+use conclave_pki::domain::DomainId;
+use conclave_pki::{
+    CertificateAuthority, IssueError, PrincipalName, TlsFiles, create_ca, inspect, write_private,
+};
 use conclave_setup::up::{InitProgress, SAFE, administrator};
 
 use crate::commands::cluster::certificates::{CA_DAYS, NewFile};
@@ -25,10 +31,15 @@ use crate::commands::cluster_workspace::{
     DESCRIPTION_FILE, DOMAIN_ENV_FILE, UNFINISHED_INIT_FILE, Workspace, refuse,
 };
 use crate::commands::operator::shares::{DOMAIN_ID_FILE, parse_share};
-use crate::{app::App, error::CliError, files};
+use crate::{app::App, error::CliError, files, time::now_secs};
 
 /// The file in `setup` that exists from before `operator init` until the first setup has ended.
 const FIRST_SETUP_FILE: &str = "unfinished-up";
+const SAFE_CERTIFICATE_FILE: &str = "safe.pem";
+/// The directory in `setup` with the files `NAME.csr`, `NAME.json` and `NAME.unfinished`.
+const CHANGES_DIR: &str = "changes";
+/// The extension of the file that exists from before a client's principal until its certificate is saved.
+const UNFINISHED: &str = "unfinished";
 const DOMAIN_ENV: Limit = Limit::new("the variables of a domain", 4096);
 
 /// The files of `conclave cluster up` on this machine.
@@ -37,6 +48,13 @@ pub(super) struct Directory {
     pub(super) pki: PathBuf,
     /// Need not exist.
     pub(super) safe: PathBuf,
+}
+
+/// The CA of `conclave pki init`, with its key.
+pub(super) struct Root {
+    pub(super) authority: CertificateAuthority,
+    /// No certificate may outlast it.
+    pub(super) days_left: u32,
 }
 
 impl Directory {
@@ -177,17 +195,68 @@ impl Directory {
     /// Creates the CA in the safe, unless there is a CA. The certificate in `pki` comes last, and
     /// shows that the key is saved.
     pub(super) fn provide_ca(&self) -> Result<(), CliError> {
-        let (public, key) = (self.pki.join("ca.pem"), self.safe.join("ca.key"));
-        if public.exists() {
-            return Ok(());
-        }
-        if !key.exists() {
+        let key = self.safe.join("ca.key");
+        if !self.certificate_path("ca").exists() && !key.exists() {
             let ca = create_ca(&self.workspace.description.cluster, CA_DAYS, SystemTime::now())?;
             NewFile::public(self.safe.join("ca.pem"), "", ca.certificate_pem).write()?;
             write_private(&key, ca.key_pem.expose().as_bytes())?;
         }
+        self.copy_ca_from_safe()
+    }
+
+    /// Does nothing if `pki` has the CA's certificate.
+    pub(super) fn copy_ca_from_safe(&self) -> Result<(), CliError> {
+        let public = self.certificate_path("ca");
+        if public.exists() {
+            return Ok(());
+        }
         let pem = files::read_pem_text(&self.safe.join("ca.pem"))?;
         NewFile::public(public, "", pem.to_string()).write()
+    }
+
+    /// `None` without the CA's key, under a company's CA, and while the CA file has two CAs.
+    pub(super) fn load_root(&self) -> Result<Option<Root>, CliError> {
+        let key = self.ca_dir().join("ca.key");
+        let Some(pem) = self.read_certificate("ca")?.filter(|_| key.exists()) else {
+            return Ok(None);
+        };
+        let authority = match CertificateAuthority::load(&pem, &files::read_pem_text(&key)?) {
+            Ok(authority) => authority,
+            Err(IssueError::CaPem | IssueError::CaKey | IssueError::CaIdentity(_)) => {
+                return Ok(None);
+            }
+            Err(error) => return Err(refuse(&key, error)),
+        };
+        let summaries =
+            inspect(&pem).map_err(|error| refuse(&self.certificate_path("ca"), error))?;
+        let end = summaries.first().map_or(0, |it| it.not_after);
+        let days_left = u32::try_from((end - now_secs()) / i64::from(DAY_SECS)).unwrap_or(0);
+        Ok(Some(Root { authority, days_left }))
+    }
+
+    pub(super) fn change_path(&self, name: &str, extension: &str) -> PathBuf {
+        self.workspace.setup_dir().join(CHANGES_DIR).join(format!("{name}.{extension}"))
+    }
+
+    pub(super) fn begin_client(&self, name: &str) -> Result<(), CliError> {
+        NewFile::public(self.change_path(name, UNFINISHED), "", String::new()).write()
+    }
+
+    /// The clients of the description between [`Self::begin_client`] and [`Self::finish_change`].
+    pub(super) fn unfinished_clients(&self) -> BTreeSet<String> {
+        let names = self.workspace.description.clients.iter().map(|it| it.name.to_string());
+        names.filter(|name| self.change_path(name, UNFINISHED).exists()).collect()
+    }
+
+    /// Notes that the certificate of `name` is saved.
+    pub(super) fn finish_change(&self, name: &str) -> Result<(), CliError> {
+        for extension in ["csr", "json", UNFINISHED] {
+            let path = self.change_path(name, extension);
+            if path.exists() {
+                fs::remove_file(&path).map_err(failed("delete", &path))?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn certificate_path(&self, name: &str) -> PathBuf {
@@ -205,6 +274,19 @@ impl Directory {
         dir.join(format!("{name}.key"))
     }
 
+    /// A renewal changes the key of `safe`, so each copy of the safe has the certificate of its own key.
+    pub(super) fn tls_files_of(&self, principal: &PrincipalName) -> TlsFiles {
+        let name = principal.as_ref();
+        let in_safe = self.safe.join(SAFE_CERTIFICATE_FILE);
+        let is_in_safe =
+            name == SAFE && in_safe.exists() && self.init_progress() == InitProgress::Finished;
+        TlsFiles {
+            ca: self.certificate_path("ca"),
+            cert: if is_in_safe { in_safe } else { self.certificate_path(name) },
+            key: self.key_path(name),
+        }
+    }
+
     pub(super) fn start_codes_path(&self) -> PathBuf {
         self.workspace.beside(START_CODES_FILE)
     }
@@ -217,12 +299,7 @@ impl Directory {
         endpoints: &[String],
         timeout: Duration,
     ) -> Result<App, CliError> {
-        let tls = TlsFiles {
-            ca: self.certificate_path("ca"),
-            cert: self.certificate_path(principal.as_ref()),
-            key: self.key_path(principal.as_ref()),
-        };
-        Ok(app.for_steps(endpoints, self.domain_id()?, tls, timeout))
+        Ok(app.for_steps(endpoints, self.domain_id()?, self.tls_files_of(principal), timeout))
     }
 
     pub(super) fn save_description(&self) -> Result<(), CliError> {
@@ -248,10 +325,11 @@ impl Directory {
             let mut copies = vec![
                 (DESCRIPTION_FILE, Some(self.workspace.text.clone())),
                 (DOMAIN_ENV_FILE, Some(domain_env)),
-                ("safe.pem", self.read_certificate(SAFE)?),
             ];
-            if !self.safe.join("ca.pem").exists() {
-                copies.push(("ca.pem", self.read_certificate("ca")?));
+            for (file, name) in [(SAFE_CERTIFICATE_FILE, SAFE), ("ca.pem", "ca")] {
+                if !self.safe.join(file).exists() {
+                    copies.push((file, self.read_certificate(name)?));
+                }
             }
             for (name, text) in copies {
                 let path = self.safe.join(name);
@@ -272,7 +350,8 @@ impl Directory {
             return;
         }
         let mut paths = vec![self.workspace.path.clone(), self.start_codes_path()];
-        for dir in [self.pki.clone(), self.workspace.setup_dir(), self.workspace.beside(SAFE)] {
+        let setup = self.workspace.setup_dir();
+        for dir in [self.pki.clone(), setup.join(CHANGES_DIR), setup, self.workspace.beside(SAFE)] {
             if dir.symlink_metadata().is_ok_and(|it| it.is_dir()) {
                 paths
                     .extend(fs::read_dir(&dir).into_iter().flatten().flatten().map(|it| it.path()));

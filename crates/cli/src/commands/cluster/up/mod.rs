@@ -3,25 +3,31 @@
 //!
 //! `conclave_setup::up` has the rules. Here, `survey` collects their facts, and `steps` carries out
 //! their plan, on the `machines` and in the `cluster`. `directory` has the files on this machine.
-//! `helm` puts pods in the place of the machines.
+//! `certify` and `people` get their certificates through `issuance`. `helm` puts pods in the place of
+//! the machines.
 
+mod certify;
 mod cluster;
 mod connection;
 mod directory;
 mod helm;
+mod issuance;
 mod machines;
+mod people;
 mod site;
 mod steps;
 mod summary;
 mod survey;
+mod validation;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
 use conclave_backup::Location;
+use conclave_pki::NodeName;
 use conclave_setup::up::{
-    Facts, InitProgress, Plan, ROUNDS_MAX, SAFE, Step, first_description, plan,
+    Facts, InitProgress, Plan, ROUNDS_MAX, SAFE, Step, administrator, first_description, plan,
 };
 use conclave_setup::{SshTarget, check_archive, initial_values, review_edits};
 
@@ -55,6 +61,14 @@ pub(crate) struct UpArgs {
     /// The directory with the CA's key and the operator shares. By default, `safe`.
     #[arg(long, value_name = "DIR")]
     safe: Option<PathBuf>,
+    /// Replace this member if its machine has no data; repeat for several. Check first that its disk is
+    /// not merely unmounted.
+    #[arg(long, value_name = "NODE")]
+    replace: Vec<NodeName>,
+    /// A file with the output of `conclave operator approve`, for the certificates or the nodes that an
+    /// earlier run has asked for; repeat for several.
+    #[arg(long = "approval", value_name = "FILE")]
+    approvals: Vec<PathBuf>,
     /// Change an existing cluster without a prompt.
     #[arg(long)]
     yes: bool,
@@ -80,7 +94,7 @@ pub(super) async fn run(app: &App, args: &UpArgs) -> Result<(), CliError> {
         let opened = helm::open(app, values, args.chart.as_deref(), safe).await;
         let (mut pods, directory) =
             opened.map_err(|error| CliError::Hinted(Box::new(error), "Nothing was changed."))?;
-        let cluster = Cluster { app, directory: &directory, endpoints: pods.endpoints() };
+        let cluster = open_cluster(app, &directory, pods.endpoints(), args);
         let result = converge(&mut pods, &cluster, args).await;
         directory.hand_over();
         return result;
@@ -93,13 +107,22 @@ pub(super) async fn run(app: &App, args: &UpArgs) -> Result<(), CliError> {
     let workspace = load_or_describe(args, &safe)?;
     check_description(app, &workspace)?;
     let directory = Directory::open(workspace, safe)?;
-    let cluster =
-        Cluster { app, directory: &directory, endpoints: directory.workspace.endpoints() };
+    let cluster = open_cluster(app, &directory, directory.workspace.endpoints(), args);
     let mut machines = Machines::new(&directory.workspace.description);
     app.print_warning("Checking the machines.");
     let result = converge(&mut machines, &cluster, args).await;
     directory.hand_over();
     result
+}
+
+fn open_cluster<'a>(
+    app: &'a App,
+    directory: &'a Directory,
+    endpoints: Vec<String>,
+    args: &'a UpArgs,
+) -> Cluster<'a> {
+    let (caller, _) = administrator(&directory.workspace.description);
+    Cluster { app, directory, endpoints, caller, approval_files: &args.approvals }
 }
 
 /// The description in this directory, or a new one that is not saved yet.
@@ -181,6 +204,23 @@ async fn converge(
     let mut began_empty = None;
     directory.check_safe(args.safe.is_some())?;
     let edits = check_edits(&directory.workspace)?;
+    let is_listed =
+        |name: &String| description.nodes.iter().any(|it| it.name.as_ref() == name.as_str());
+    let mut replaceable: BTreeSet<_> = args.replace.iter().map(ToString::to_string).collect();
+    if let Some(name) = replaceable.iter().find(|name| !is_listed(name)) {
+        return Err(directory.workspace.refuse(format!("has no node {name} for --replace")));
+    }
+    if people::needs_readmission(cluster)? {
+        let step = format!(
+            "give {} a new certificate and the new key {}, in place of expired or lost ones",
+            cluster.caller,
+            directory.tls_files_of(cluster.caller).key.display()
+        );
+        review(cluster, &[format!("  {step}")], args.yes)?;
+        app.print_warning(&format!("- {step}"));
+        people::readmit_administrator(cluster).await?;
+        done.push(step);
+    }
     cluster.prepare().await?;
     // A run that initializes the cluster goes on without a question.
     let is_in_use = directory.init_progress() == InitProgress::Finished;
@@ -190,6 +230,7 @@ async fn converge(
         let planned = surveyed.and_then(|mut facts| {
             let is_empty = facts.nodes.values().all(|node| !node.has_data);
             facts.is_initialized_now = *began_empty.get_or_insert(is_empty);
+            facts.replaceable_nodes = replaceable.clone();
             let refused = |refusal| CliError::NotDone(printable(&format!("{refusal}")));
             Ok((plan(description, &facts).map_err(refused)?, facts))
         });
@@ -200,15 +241,15 @@ async fn converge(
             })?;
         if steps.is_empty() {
             let mut members = facts.cluster.iter().flat_map(|cluster| cluster.members.keys());
-            let is_listed = |name: &String| {
-                description.nodes.iter().any(|it| it.name.as_ref() == name.as_str())
-            };
             let has_updated_safe = directory.save_settings(members.all(is_listed))?;
             if !has_updated_safe && !done.is_empty() {
                 notes.push(
                     "a restore needs the present description; copy cluster.toml into the safe"
                         .to_owned(),
                 );
+            }
+            if let Some(known) = &facts.cluster {
+                people::keep_current(cluster, known, &mut done, &mut notes).await;
             }
             let advice = site.finish(cluster).await?;
             notes.extend(edits);
@@ -225,6 +266,9 @@ async fn converge(
                 _ => CliError::Hinted(Box::new(error), "Remove the cause, and repeat the command."),
             })?;
             done.push(step.to_string());
+            if let Step::ReplaceNode(name) = step {
+                replaceable.remove(name);
+            }
         }
     }
     Err(CliError::NotDone(
@@ -240,7 +284,7 @@ fn review_plan(
     notes: &[String],
     is_confirmed: bool,
 ) -> Result<(), CliError> {
-    let mut lines = vec!["The cluster exists. The plan:".to_owned()];
+    let mut lines = Vec::new();
     for step in steps {
         lines.push(format!("  {step}"));
         if let Step::Certify { nodes, clients } = step {
@@ -248,7 +292,12 @@ fn review_plan(
         }
     }
     lines.extend(notes.iter().map(|note| format!("NOTE  {note}")));
-    let text: String = lines.iter().map(|line| printable(line) + "\n").collect();
+    review(cluster, &lines, is_confirmed)
+}
+
+fn review(cluster: &Cluster<'_>, plan: &[String], is_confirmed: bool) -> Result<(), CliError> {
+    let lines: String = plan.iter().map(|line| printable(line) + "\n").collect();
+    let text = format!("The cluster exists. The plan:\n{lines}");
     cluster.app.show_for_review(&text, !is_confirmed)?;
     if is_confirmed { Ok(()) } else { cluster.app.confirm("Carry it out?") }
 }

@@ -3,23 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use conclave_setup::up::{SAFE, Step};
+use conclave_setup::up::Step;
 use conclave_setup::{SetupFile, node_config};
 
+use super::certify::{SiteKeys, certify};
 use super::cluster::Cluster;
-use super::directory::Directory;
 use super::machines::Machines;
-use crate::commands::cluster::certificates::{CA_DAYS, CertificateFolder, NewFile};
-use crate::commands::cluster::configure::DAYS_DEFAULT;
 use crate::commands::cluster::install::read_if_present;
-use crate::commands::cluster::request::provide_key;
 use crate::commands::cluster::session::messages::{AgentIdentity, Request};
 use crate::{error::CliError, files, start_codes::NamedCode};
 
 /// The nodes make their first backup at once.
 pub(super) const BACKUP_WAIT_MAX: Duration = Duration::from_secs(120);
-/// The key of `safe` lies beside the CA's, so a short life would protect nothing.
-const SAFE_DAYS: u32 = CA_DAYS - 30;
+/// The arguments with which `conclave cluster request` finds the key of the packaged agent.
+const AGENT_KEY_ARGUMENTS: &str = "client --dir /var/lib/conclave-agent --user conclave-agent";
 
 pub(super) async fn carry_out(
     step: &Step,
@@ -27,9 +24,14 @@ pub(super) async fn carry_out(
     cluster: &Cluster<'_>,
 ) -> Result<(), CliError> {
     match step {
-        Step::Certify { nodes, clients } => certify(machines, cluster, nodes, clients).await,
-        Step::Install(name) => install(machines, cluster, name, false).await,
-        Step::Reconfigure(name, _) => install(machines, cluster, name, true).await,
+        Step::Certify { nodes, clients } => {
+            cluster.directory.save_description()?;
+            cluster.directory.provide_ca()?;
+            certify(cluster, nodes, clients, provide_keys(machines, nodes, clients).await?).await
+        }
+        Step::Install(name) | Step::InstallCertificate(name) | Step::Reconfigure(name, _) => {
+            install(machines, cluster, name, step).await
+        }
         Step::SetDomainId(name) => {
             let request = Request::SetDomainId(cluster.current_domain_id().await?.to_string());
             machines.call(&machines.node(name).ssh, &request).await
@@ -61,10 +63,13 @@ pub(super) async fn carry_out(
             save_start_codes(machines, cluster).await?;
             cluster.add_nodes(names).await
         }
+        Step::ReplaceNode(name) => {
+            save_start_codes(machines, cluster).await?;
+            cluster.replace_node(name).await
+        }
         Step::RequestApprovals(names) => {
             save_start_codes(machines, cluster).await?;
-            Err(cluster
-                .request_approvals(names, cluster.require_status().await?.operator_threshold))
+            Err(cluster.request_admissions(names, &cluster.require_status().await?))
         }
         Step::CreatePrincipal(name) => cluster.create_principal(name).await,
         Step::StartAgent(client, endpoints) => {
@@ -75,82 +80,42 @@ pub(super) async fn carry_out(
     }
 }
 
-/// Each key is made where it is used. A person's file `NAME.csr` replaces a key on this machine.
-async fn certify(
+/// Each key is made on the machine that uses it, and stays the same in later runs.
+async fn provide_keys(
     machines: &mut Machines<'_>,
-    cluster: &Cluster<'_>,
     nodes: &[String],
     clients: &[String],
-) -> Result<(), CliError> {
-    let directory = cluster.directory;
-    directory.save_description()?;
-    directory.provide_ca()?;
-    let mut requests = BTreeMap::new();
+) -> Result<SiteKeys, CliError> {
+    let mut wanted = Vec::new();
     for name in nodes {
-        let node = machines.node(name);
-        let request = machines.call(&node.ssh, &Request::ProvideNodeKey(name.clone())).await?;
-        requests.insert(name.clone(), request);
+        let target = &machines.node(name).ssh;
+        wanted.push((name, target, Request::ProvideNodeKey(name.clone()), name.as_str()));
     }
     for name in clients {
         if let Some(target) = machines.agent_target(name) {
-            requests.insert(name.clone(), machines.call(target, &Request::ProvideAgentKey).await?);
+            wanted.push((name, target, Request::ProvideAgentKey, AGENT_KEY_ARGUMENTS));
         }
     }
-    sign(directory, nodes, clients, requests, Vec::new())
-}
-
-/// Signs `requests`, which are PEM by name, and makes the keys of the other clients on this machine.
-/// The certificates of the nodes also cover `more_hosts`.
-pub(super) fn sign(
-    directory: &Directory,
-    nodes: &[String],
-    clients: &[String],
-    requests: BTreeMap<String, String>,
-    more_hosts: Vec<String>,
-) -> Result<(), CliError> {
-    let mut folder = CertificateFolder::open(&directory.workspace, &directory.pki, DAYS_DEFAULT)?;
-    folder.key_dir = directory.ca_dir();
-    folder.requests = requests;
-    folder.more_hosts = more_hosts;
-    let described = directory.workspace.description.nodes.iter();
-    for node in described.filter(|node| nodes.contains(&node.name.to_string())) {
-        folder.provide_node(node).map_err(suggest_safe)?;
+    let mut keys = SiteKeys::default();
+    for (name, target, request, arguments) in wanted {
+        keys.requests.insert(name.clone(), machines.call(target, &request).await?);
+        let command = format!("ssh {target} sudo conclave cluster request {arguments}");
+        keys.request_commands.insert(name.clone(), command);
     }
-    for name in clients.iter().map(String::as_str) {
-        if !folder.requests.contains_key(name)
-            && !folder.request_path(name).exists()
-            && !directory.certificate_path(name).exists()
-        {
-            let key = directory.key_path(name);
-            key.parent().map_or(Ok(()), files::create_private_dir)?;
-            folder.requests.insert(name.to_owned(), provide_key(&key)?);
-        }
-        let is_new_ca = directory.ca_dir() == directory.safe && directory.domain_id()?.is_none();
-        folder.days = if name == SAFE && is_new_ca { SAFE_DAYS } else { DAYS_DEFAULT };
-        folder.provide_client(&name.parse()?).map_err(suggest_safe)?;
-    }
-    folder.check_keys_differ()?;
-    folder.new_files.iter().try_for_each(NewFile::write)
+    Ok(keys)
 }
 
-fn suggest_safe(error: CliError) -> CliError {
-    CliError::Hinted(
-        Box::new(error),
-        "If the CA's key is in a safe elsewhere, name it with --safe.",
-    )
-}
-
-/// A member keeps its certificates, which may be newer than those in the directory.
+/// A change of settings keeps the node's certificates, from which it may have renewed its present one.
 async fn install(
     machines: &mut Machines<'_>,
     cluster: &Cluster<'_>,
     name: &str,
-    is_member: bool,
+    step: &Step,
 ) -> Result<(), CliError> {
     let (node, directory) = (machines.node(name), cluster.directory);
     let state = machines.read_node(node).await?;
     let s3 = machines.s3_access_for(node, &state)?;
-    let pems = match is_member {
+    let pems = match matches!(step, Step::Reconfigure(..)) {
         true => state.certificate.zip(state.ca),
         false => directory.read_certificate(name)?.zip(directory.read_certificate("ca")?),
     };
@@ -160,7 +125,8 @@ async fn install(
     let config = node_config(machines.description, node);
     let setup = SetupFile { node: node.name.clone(), config, certificate, ca }.to_text();
     let setup = setup.map_err(|error| CliError::Usage(format!("node {name}: {error}")))?;
-    machines.call(&node.ssh, &Request::Install { setup, replace: is_member, s3 }).await
+    let replace = !matches!(step, Step::Install(_));
+    machines.call(&node.ssh, &Request::Install { setup, replace, s3 }).await
 }
 
 /// Updates the file of start codes from the machines themselves. A machine vouches only for its own node.

@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use conclave_analysis::health::describe_clock_offset;
 use conclave_input::time::now_ms;
 use conclave_pki::{CertificateRequest, domain::DomainId, verify_certificate};
-use conclave_proto::v1::NodeStatus;
-use conclave_setup::up::{AgentFacts, Facts, LocationFacts, NodeFacts};
+use conclave_proto::v1::{CertificateInfo, NodeStatus};
+use conclave_setup::up::{AgentFacts, CertificateFacts, Facts, LocationFacts, NodeFacts};
 use conclave_setup::{
     Node, SshTarget, differing_settings, node_config, read_domain_id, read_setting,
 };
@@ -16,6 +16,7 @@ use super::cluster::{Cluster, domain_id_of};
 use super::connection::refuse_loopback;
 use super::directory::Directory;
 use super::machines::Machines;
+use super::validation::{has_revoked_family, judge, node_subject};
 use crate::commands::cluster::session::dial;
 use crate::commands::cluster::session::messages::{AGENT_ADDRESS, AgentState, NodeState, Request};
 use crate::error::CliError;
@@ -28,14 +29,23 @@ pub(super) async fn survey(
     let (directory, description) = (cluster.directory, machines.description);
     // The machine of a removed node may be gone, so the cluster comes first.
     let mut status = cluster.find_status(false).await?;
-    let is_removed = |node: &Node| {
-        status.as_ref().is_some_and(|it| it.removed_nodes.contains(&node.name.to_string()))
-    };
     let mut nodes = Vec::new();
-    for node in description.nodes.iter().filter(|node| !is_removed(node)) {
-        refuse_loopback(&node.address)?;
-        check_clock(machines, &node.ssh).await?;
-        nodes.push((node, machines.read_node(node).await?));
+    for node in &description.nodes {
+        let name = node.name.to_string();
+        let is_lost = status.as_ref().is_some_and(|it| it.lost_nodes.contains(&name));
+        if !is_lost && status.as_ref().is_some_and(|it| it.removed_nodes.contains(&name)) {
+            continue;
+        }
+        // A lost node's machine may be gone too, or still have the data from before a recovery.
+        let is_out = is_lost && status.iter().flat_map(|it| &it.nodes).all(|it| it.id != name);
+        match read_machine(machines, node).await {
+            Ok(state) if is_out && state.has_data => {}
+            Ok(state) => nodes.push((node, state)),
+            Err(error) if is_out => {
+                cluster.app.report_warning(&format!("{name} stays out: {error}"))
+            }
+            Err(error) => return Err(error),
+        }
     }
     let running = nodes.iter().filter(|(_, state)| state.has_data && state.is_running).count();
     // An interrupted run may still be adding a node, which is a member before it has data.
@@ -48,10 +58,15 @@ pub(super) async fn survey(
     if let Some(status) = &status {
         facts.cluster = Some(cluster.read_facts(status).await?);
     }
+    let mut inventory = Vec::new();
+    if status.is_some() && nodes.iter().any(|(_, it)| !(it.has_data && it.can_load_certificate)) {
+        inventory = cluster.fetch_inventory().await?;
+    }
     for (node, state) in &nodes {
         facts.is_safe_on_node |= machines.connect(&node.ssh).await?.is_local;
         let wanted = node_config(description, node);
-        let compared = compare_node(directory, node, &wanted, state, domain_id);
+        let certificate = judge_certificate(directory, node, state, &inventory)?;
+        let compared = compare_node(node, &wanted, state, certificate, domain_id);
         facts.nodes.insert(node.name.to_string(), compared?);
     }
 
@@ -107,8 +122,15 @@ pub(super) fn read_directory(directory: &Directory) -> Result<Facts, CliError> {
         created_clients: created
             .filter_map(|key| Some(key.strip_prefix("clients.")?.to_owned()))
             .collect(),
+        unfinished_clients: directory.unfinished_clients(),
         ..Facts::default()
     })
+}
+
+async fn read_machine(machines: &mut Machines<'_>, node: &Node) -> Result<NodeState, CliError> {
+    refuse_loopback(&node.address)?;
+    check_clock(machines, &node.ssh).await?;
+    machines.read_node(node).await
 }
 
 async fn check_clock(machines: &mut Machines<'_>, target: &SshTarget) -> Result<(), CliError> {
@@ -122,11 +144,33 @@ async fn check_clock(machines: &mut Machines<'_>, target: &SshTarget) -> Result<
     }
 }
 
-fn compare_node(
+/// A node with data may have renewed its certificate, and then outlives the configured one.
+fn judge_certificate(
     directory: &Directory,
+    node: &Node,
+    state: &NodeState,
+    inventory: &[CertificateInfo],
+) -> Result<CertificateFacts, CliError> {
+    if state.has_data && state.can_load_certificate {
+        return Ok(CertificateFacts::Usable);
+    }
+    let Some(pem) = &state.certificate else { return Ok(CertificateFacts::Absent) };
+    let ca = directory.read_certificate("ca")?.unwrap_or_default();
+    let subject = node_subject(&directory.workspace.description, node, &[])?;
+    Ok(match judge(pem, &ca, &subject, inventory) {
+        CertificateFacts::Revoked => CertificateFacts::Revoked,
+        _ if state.has_data && has_revoked_family(pem, inventory) => CertificateFacts::Revoked,
+        _ if !state.has_data && state.ca.as_ref() != Some(&ca) => CertificateFacts::Absent,
+        _ if !state.has_data && !state.can_load_certificate => CertificateFacts::Unusable,
+        judged => judged,
+    })
+}
+
+fn compare_node(
     node: &Node,
     wanted: &str,
     state: &NodeState,
+    certificate: CertificateFacts,
     current_id: Option<DomainId>,
 ) -> Result<NodeFacts, CliError> {
     let refused = |error| {
@@ -136,14 +180,11 @@ fn compare_node(
     let domain_id = read_domain_id(config).map_err(refused)?;
     let mut changes = differing_settings(config, wanted).map_err(refused)?;
     changes.retain(|name| name != "domain_id" && name != "domain");
-    let certificates =
-        [directory.read_certificate(node.name.as_ref())?, directory.read_certificate("ca")?];
     Ok(NodeFacts {
         has_data: state.has_data,
         has_domain_id: domain_id.is_some(),
         has_current_domain_id: domain_id.is_some() && domain_id == current_id,
-        has_certificate: state.certificate.is_some()
-            && certificates == [state.certificate.clone(), state.ca.clone()],
+        certificate,
         changes,
         is_disabled: !state.is_enabled,
         is_running: state.is_running,

@@ -7,7 +7,6 @@ use conclave_inspect::all_pages;
 use conclave_inspect::enrolments::fetch_principals;
 use conclave_kms::access::enable_ca_action;
 use conclave_kms::journal::JournalMode;
-use conclave_pki::issuing::IssuingChain;
 use conclave_proto::seal::{EnableIssuingCa, SignedApproval};
 use conclave_proto::{CaState, v1};
 use conclave_seal::approval::Action;
@@ -17,7 +16,9 @@ use conclave_setup::{BackupLayout, backup_layout};
 use super::unfinished::ISSUING_CA_FILE;
 use crate::commands::cluster_workspace::{LoadedIssuer, Workspace};
 use crate::commands::operator::approvals::{Hours, sign};
-use crate::commands::pki::ca_terms::{describe_enrolment, describe_lifetimes, to_request};
+use crate::commands::pki::ca_terms::{
+    describe_enrolment, describe_lifetimes, read_chain, to_request,
+};
 use crate::commands::pki::sign_issuing_ca;
 use crate::{app::App, error::CliError, files};
 
@@ -128,21 +129,20 @@ impl NewCluster<'_> {
         let request_path = path.with_extension("csr");
         files::write_output(Some(&request_path), request_pem.as_bytes(), files::PUBLIC)?;
         let for_nodes = terms.node_lifetime_seconds != 0;
+        let days = self.workspace.description.terms.defaults().issuing_ca_days;
         if pki.join("ca.key").exists() {
-            let certificate = sign_issuing_ca(pki, &request_pem, for_nodes, None)?;
+            let certificate = sign_issuing_ca(pki, &request_pem, for_nodes, days)?;
             files::write_output(Some(&path), certificate.as_bytes(), files::PUBLIC)?;
         } else if !path.exists() {
             return Err(CliError::NotDone(format!(
-                "{} has no ca.key. Let your root CA sign {}, as `conclave pki sign-ca{}` does, and save the certificate as {}",
+                "{} has no ca.key. Let your root CA sign {}, as `conclave pki sign-ca{} --days {days}` does, and save the certificate as {}",
                 pki.display(),
                 request_path.display(),
                 if for_nodes { " --nodes" } else { "" },
                 path.display()
             )));
         }
-        let chain = IssuingChain::parse(&files::read_pem_text(&path)?);
-        let chain =
-            chain.map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
+        let chain = read_chain(&path)?;
         terms.certificate_sha256 = chain.fingerprint().to_vec();
         let mut request = to_request(self.app, &path, &chain, &terms)?;
         request.approvals = self.approve(&enable_ca_action(terms.clone()));

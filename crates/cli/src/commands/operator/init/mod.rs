@@ -23,7 +23,7 @@ use conclave_inspect::health::query_open_nodes;
 use conclave_pki::domain::DomainId;
 use conclave_proto::v1::{InitPlan, PlacementStatus, StatusRequest, StatusResponse};
 use conclave_seal::operator_share::OperatorShare;
-use conclave_setup::{edited_keys, initial_values};
+use conclave_setup::{edited_keys, initial_values, keep_defaults};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -87,7 +87,7 @@ pub(super) async fn run(app: &App, client: &Client, mut args: InitArgs) -> Resul
     let Some(path) = &args.description else {
         return show(app, &args, &initialize(app, client, &args, None, None).await?);
     };
-    let workspace = Workspace::load(path)?;
+    let mut workspace = Workspace::load(path)?;
     adopt_description(&mut args, &workspace, app.tls()?.identity().name())?;
     let issuers = workspace.read_issuers()?;
     let earlier = unfinished::find(&workspace, args.new_shares.dir())?;
@@ -101,7 +101,12 @@ pub(super) async fn run(app: &App, client: &Client, mut args: InitArgs) -> Resul
             .map(|status| (id, status));
     }
     let domain = match proved {
-        Some((id, status)) => resume(app, &args, &workspace, id, status)?,
+        Some((id, status)) => {
+            if let Some(initial) = workspace.load_initial_values()? {
+                keep_defaults(&mut workspace.description, &initial);
+            }
+            resume(app, &args, &workspace, id, status)?
+        }
         None => initialize(app, client, &args, Some(&workspace), earlier).await?,
     };
     // The result comes first, so that a failure below cannot look like a failed init.

@@ -4,6 +4,7 @@
 mod daily_work;
 mod mistakes;
 mod readers;
+mod replacement;
 mod scopes;
 pub(crate) mod services;
 

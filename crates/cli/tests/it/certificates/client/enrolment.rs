@@ -1,11 +1,14 @@
 //! The life of an issuing CA, and enrolment tokens.
 
 use std::fs;
-use std::process::Command;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
 
-use super::{assert_fails, command, command_as, path, sign_ca, succeed};
+use super::long_commands::{Process, ask_agent};
+use super::{assert_fails, command, command_as, enable_ca, path, sign_ca, succeed};
 use crate::common::mode;
-use crate::harness::{Cluster, binary, conclave, json, run};
+use crate::harness::{Cluster, LONG, binary, conclave, json, run, wait_for};
 
 #[test]
 fn operators_enable_the_ca_and_a_token_enrols_one_client() {
@@ -83,4 +86,47 @@ fn operators_enable_the_ca_and_a_token_enrols_one_client() {
     // The certificates of the root stay valid under its second certificate.
     succeed(&cluster, "pki reissue-ca --dir pki --out again.pem");
     succeed(&cluster, "certificate ca status --ca-cert again.pem");
+}
+
+#[test]
+fn a_running_agent_takes_the_pair_of_a_new_enrolment_into_its_directory() {
+    let cluster = Cluster::start(1);
+    enable_ca(&cluster, "1d");
+    succeed(&cluster, "certificate token shop --role key-user");
+    succeed(&cluster, "certificate enrol --in shop.token --dir shop");
+    json(&mut command_as(&cluster, "shop/client", "certificate renew")).unwrap();
+    let mut agent = command_as(&cluster, "shop/client", "agent --socket agent.sock");
+    let _agent = Process(agent.stdout(Stdio::null()).spawn().unwrap());
+    let wait_until_serving = |is_expected: bool| {
+        wait_for("the agent", LONG, || {
+            let response = ask_agent(UnixStream::connect(path(&cluster, "agent.sock")).ok()?);
+            (response.starts_with("HTTP/1.1 200 ") == is_expected).then_some(())
+        });
+    };
+    wait_until_serving(true);
+    succeed(&cluster, "certificate revoke --file shop/client.pem");
+    wait_until_serving(false);
+
+    // Root enrols for the agent's user, who is not root.
+    let key = path(&cluster, "shop/client.key");
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o640)).unwrap();
+    if rustix::process::geteuid().is_root() {
+        chown(&key, Some(4_242), None).unwrap();
+    }
+    let access = || (key.metadata().unwrap().uid(), mode(&key));
+    let before = access();
+    let token = "certificate token shop --replace --out again.token";
+    let denial = json(&mut command(&cluster, token)).unwrap_err();
+    let id = &denial.split_once("approval approve ").unwrap().1[..32];
+    json(&mut command_as(&cluster, "pki/operator", &format!("approval approve {id} --yes")))
+        .unwrap();
+    succeed(&cluster, token);
+    succeed(&cluster, "certificate enrol --in again.token --dir shop");
+    wait_until_serving(true);
+    assert_eq!(access(), before);
+    assert!(!path(&cluster, "shop/client.key.previous").exists());
+    let replaced = "shop/client.key.replaced";
+    let mut with_old_pair = command(&cluster, "access-key list");
+    with_old_pair.env("CONCLAVE_CLIENT_CERT", replaced).env("CONCLAVE_CLIENT_KEY", replaced);
+    assert_fails(with_old_pair, 1, "is revoked");
 }

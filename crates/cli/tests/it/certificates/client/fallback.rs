@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 
 use super::long_commands::{Process, ask_agent};
 use super::{assert_fails, command_as, enable_ca, path, serial_in, succeed};
-use crate::harness::{Cluster, LONG, json, wait_for};
+use crate::harness::observer::{doctor, problems};
+use crate::harness::{Cluster, LONG, json, run, status_by, wait_for};
 use crate::operations::restore::restore_into;
 
 #[test]
@@ -99,6 +100,43 @@ fn clients_that_renewed_after_the_backup_recover_without_an_operator() {
     let mut attacker = client(&cluster, "leaked", "access-key list");
     attacker.env("CONCLAVE_CLIENT_CERT", previous).env("CONCLAVE_CLIENT_KEY", previous);
     assert_fails(attacker, 1, "is revoked");
+}
+
+#[test]
+fn an_operator_opens_a_restored_node_that_has_missed_the_last_renewal() {
+    let mut cluster = Cluster::start(1);
+    enable_ca(&cluster, "1d");
+    // Both pairs of the operator will be from the issuing CA.
+    json(&mut command_as(&cluster, "pki/operator", "certificate renew")).unwrap();
+    succeed(&cluster, "backup create --to backups");
+    json(&mut command_as(&cluster, "pki/operator", "certificate renew")).unwrap();
+    let read_files = |cluster: &Cluster| {
+        ["pem", "key", "key.previous"]
+            .map(|ending| fs::read(path(cluster, &format!("pki/operator.{ending}"))).unwrap())
+    };
+    let before = read_files(&cluster);
+
+    cluster.add_spare_node("n2");
+    cluster.kill("n1");
+    cluster.kill("n2");
+    let mut restore = cluster.command("backup restore --yes", &[1, 2, 3]);
+    run(restore.arg(path(&cluster, "backups")).arg("--config").arg(&cluster.node("n2").config));
+    cluster.restart("n2");
+    cluster.set_endpoints(&["n2"]);
+    let status = wait_for("the status", LONG, || status_by(&mut cluster.cli_as("operator")));
+    assert_eq!(status["nodes"][0]["state"], "sealed");
+    assert!(problems(&doctor(cluster.cli_as("operator"), &[]).1).contains("report-unproven"));
+    assert!(read_files(&cluster) == before);
+
+    let mut finish = cluster.cli_as("operator");
+    finish.args(["recover", "finish"]);
+    for number in 1..=3 {
+        finish.arg("--share-file").arg(cluster.share_file(number));
+    }
+    run(&mut finish);
+    assert!(read_files(&cluster) == before);
+    json(&mut command_as(&cluster, "pki/operator", "principal list")).unwrap();
+    assert!(read_files(&cluster) != before, "an open node lets the client renew");
 }
 
 /// The states of a client's certificates, as a restore reads them from the backup `made`.

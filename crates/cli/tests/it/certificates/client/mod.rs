@@ -1,11 +1,13 @@
 //! The commands `certificate` and `pki sign-ca`, and the files of a client.
 
 mod company_ca;
+mod domain_id;
 mod enrolment;
 mod fallback;
 mod long_commands;
 mod renewal;
 mod revocation;
+mod terms;
 
 use std::path::PathBuf;
 

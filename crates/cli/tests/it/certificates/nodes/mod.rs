@@ -5,6 +5,7 @@ mod files;
 mod links;
 mod unattended;
 mod way_back;
+mod without_ca_key;
 
 use std::fs;
 use std::path::{Path, PathBuf};

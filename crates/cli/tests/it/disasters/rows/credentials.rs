@@ -25,6 +25,17 @@ pub(super) fn row(kind: CredentialKind) -> Row {
                 succeeds_as(name, USE)
             })
         }
+        CredentialKind::CertificateWithoutRights => {
+            Row::new("a certificate without rights, which never gains any", ALWAYS, |site| {
+                let name = site.new_name();
+                site.run(&format!("pki request {name} --dir pki"));
+                site.run_with_shares(&format!(
+                    "pki issue client {name} --dir pki --request pki/{name}.csr"
+                ));
+                site.run(&format!("principal create {name} --role key-user"));
+                is_refused(name, USE, "was no principal")
+            })
+        }
         CredentialKind::AccessKey => {
             Row::new("an access key", after_theft(CREATE_ACCESS_KEY), |site| {
                 signs(site, Listener::SigV4)

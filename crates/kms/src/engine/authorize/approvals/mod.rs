@@ -166,7 +166,13 @@ fn find_pending(
     let second_person = SecondPerson::of(&statement.action, &statement.parameters);
     let mut tally = match &mut open {
         Some(open) => count_signatures(txn, open)?,
-        None => tally(txn, &subject.principal.name, second_person, Vec::new(), 0)?,
+        None => tally(
+            txn,
+            &subject.principal.name,
+            (&statement.action, &statement.parameters),
+            Vec::new(),
+            0,
+        )?,
     };
     // A person's access key lives in tools, where others may reach it.
     tally.lacks_first_person |= txn.reads.requires_marks()? && txn.caller.access_key_id.is_some();
@@ -253,6 +259,6 @@ pub(crate) fn tally_request(
     }
     let settings = txn.reads.settings()?;
     let opened_ms = open.statement.expires_ms.saturating_sub(lifetime_ms(&settings));
-    let second_person = SecondPerson::of(&open.statement.action, &open.statement.parameters);
-    tally(txn, &open.statement.requester, second_person, consents, opened_ms)
+    let request = (open.statement.action.as_str(), &open.statement.parameters[..]);
+    tally(txn, &open.statement.requester, request, consents, opened_ms)
 }

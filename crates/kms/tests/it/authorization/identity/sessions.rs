@@ -119,6 +119,7 @@ fn even_with_every_right_a_session_only_reads_outside_the_keys() {
         "RenewCertificate",
         "CreateEnrolmentToken",
         "EnrolClient",
+        "IssueCertificate",
         "RequestRole",
         "CreateBackup",
     ] {

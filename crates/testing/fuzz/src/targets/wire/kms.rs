@@ -79,7 +79,18 @@ fn certificate_requests() -> Vec<Vec<u8>> {
     };
     let (name, serial) = ("alice".to_owned(), "serial=0A:1b:2c".to_owned());
     let revoke = v1::RevokeCertificateRequest { name, serial, ..Default::default() };
+    let order = Some(v1::CertificateOrder {
+        kind: "node".to_owned(),
+        name: "n4".to_owned(),
+        hosts: vec!["n4.example.test".to_owned(), "192.0.2.4".to_owned()],
+        region: "eu".to_owned(),
+        request_pem: request_pem.clone(),
+    });
     vec![
+        kms_input(
+            "IssueCertificate",
+            &v1::IssueCertificateRequest { order, approvals: Vec::new() },
+        ),
         kms_input(
             "RenewCertificate",
             &v1::RenewCertificateRequest { request_pem, keeps_previous: false },

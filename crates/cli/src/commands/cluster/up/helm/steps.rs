@@ -16,10 +16,11 @@ use serde_json::{Value, json};
 use super::forward::Forward;
 use super::{Kubernetes, is_bucket, save_forwarded_endpoint};
 use crate::commands::access::role;
+use crate::commands::cluster::up::certify::{SiteKeys, certify};
 use crate::commands::cluster::up::cluster::{Cluster, parse, words};
 use crate::commands::cluster::up::directory::Directory;
 use crate::commands::cluster::up::machines::read_s3_access;
-use crate::commands::cluster::up::steps::{BACKUP_WAIT_MAX, sign};
+use crate::commands::cluster::up::steps::BACKUP_WAIT_MAX;
 use crate::{error::CliError, files, start_codes::NamedCode};
 
 impl Kubernetes {
@@ -31,9 +32,11 @@ impl Kubernetes {
         let directory = cluster.directory;
         self.save_description(directory)?;
         match step {
-            Step::Certify { nodes, clients } => self.certify(directory, nodes, clients).await,
+            Step::Certify { nodes, clients } => self.certify(cluster, nodes, clients).await,
             // The release has all nodes, so the first of these steps does the work of the others.
-            Step::Install(_) | Step::Reconfigure(..) => self.deploy(directory).await,
+            Step::Install(_) | Step::InstallCertificate(_) | Step::Reconfigure(..) => {
+                self.deploy(directory).await
+            }
             Step::SetDomainId(_) => {
                 self.domain_id = Some(cluster.current_domain_id().await?);
                 self.deploy(directory).await
@@ -69,11 +72,15 @@ impl Kubernetes {
                 self.save_start_codes(directory).await?;
                 cluster.add_nodes(names).await
             }
+            Step::ReplaceNode(name) => {
+                self.save_start_codes(directory).await?;
+                cluster.replace_node(name).await
+            }
             Step::RequestApprovals(names) => {
                 self.save_start_codes(directory).await?;
-                let threshold = cluster.require_status().await?.operator_threshold;
+                let status = cluster.require_status().await?;
                 Err(CliError::Hinted(
-                    Box::new(cluster.request_approvals(names, threshold)),
+                    Box::new(cluster.request_admissions(names, &status)),
                     "In Kubernetes, a holder reads a code with `kubectl exec POD -- conclave node start-code`.",
                 ))
             }
@@ -85,13 +92,14 @@ impl Kubernetes {
         }
     }
 
-    /// Creates the missing Secrets of nodes without data. Their keys never reach this machine's disk.
+    /// Creates the missing Secrets of these nodes. Their keys never reach this machine's disk.
     async fn certify(
         &self,
-        directory: &Directory,
+        cluster: &Cluster<'_>,
         nodes: &[String],
         clients: &[String],
     ) -> Result<(), CliError> {
+        let directory = cluster.directory;
         let tools = &self.release.tools;
         directory.provide_ca()?;
         let (mut requests, mut keys) = (BTreeMap::new(), BTreeMap::new());
@@ -102,9 +110,10 @@ impl Kubernetes {
                 keys.insert(name.clone(), generated.key_pem);
             }
         }
-        let hosts = vec![self.release.values.service_host(), Forward::HOST.to_owned()];
+        let more_hosts = vec![self.release.values.service_host(), Forward::HOST.to_owned()];
         let uncertified: Vec<_> = keys.keys().cloned().collect();
-        sign(directory, &uncertified, clients, requests, hosts)?;
+        let site_keys = SiteKeys { requests, more_hosts, ..SiteKeys::default() };
+        certify(cluster, &uncertified, clients, site_keys).await?;
 
         if !tools.has("namespace", &tools.namespace).await? {
             let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });

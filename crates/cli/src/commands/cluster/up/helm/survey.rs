@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use conclave_pki::{domain::DomainId, verify_certificate};
 use conclave_proto::v1::StatusResponse;
-use conclave_setup::up::{Facts, InitProgress, LocationFacts, NodeFacts};
+use conclave_setup::up::{CertificateFacts, Facts, InitProgress, LocationFacts, NodeFacts};
 use conclave_setup::{read_domain_id, read_setting};
 
 use super::checks::{check_capacity, check_directory};
@@ -56,7 +56,15 @@ impl Kubernetes {
         let wanted = self.release.render(&self.identity(directory)?).await?;
 
         for ((name, pod), has_data) in self.forwards.keys().zip(&pods).zip(has_data) {
-            if facts.cluster.as_ref().is_some_and(|it| it.removed_nodes.contains(name)) {
+            // Only a running pod shows that a lost node has none of its old data.
+            let is_out = facts.cluster.as_ref().is_some_and(|it| {
+                it.removed_nodes.contains(name)
+                    || (it.lost_nodes.contains(name)
+                        && pod.has_volume
+                        && has_data != Some(false)
+                        && !it.members.contains_key(name))
+            });
+            if is_out {
                 continue;
             }
             let is_member = facts.cluster.as_ref().map(|it| it.members.contains_key(name));
@@ -66,7 +74,7 @@ impl Kubernetes {
             let may_be_used =
                 is_member.unwrap_or(!is_new_cluster || is_own != Some(true)) && pod.has_volume;
             let has_data = has_data.unwrap_or(may_be_used);
-            if is_own == Some(false) && !has_data && (is_new_cluster || is_member == Some(false)) {
+            if is_own == Some(false) && !has_data && (is_new_cluster || is_member.is_some()) {
                 return Err(CliError::NotDone(format!(
                     "the Secret {} has no valid certificate from this directory's CA. Run the command in the directory of that cluster, or delete the Secret if nothing needs it",
                     self.secret_of(name, "tls")
@@ -78,11 +86,20 @@ impl Kubernetes {
             }
             let domain_id = domain_id_in(&installed, name)?;
             let has_key = self.release.tools.has("secret", &self.secret_of(name, "seal")).await?;
+            // A member may have renewed the certificate in its Secret, and must get no other seal key.
+            let is_usable = match has_data {
+                true => is_own.is_some() || !has_key,
+                false => is_own == Some(true) && has_key,
+            };
             let node = NodeFacts {
                 has_data,
                 has_domain_id: domain_id.is_some(),
                 has_current_domain_id: domain_id.is_some() && domain_id == current_id,
-                has_certificate: is_own == Some(true) && has_key,
+                certificate: if is_usable {
+                    CertificateFacts::Usable
+                } else {
+                    CertificateFacts::Absent
+                },
                 changes,
                 is_disabled: false,
                 is_running: pod.is_running,

@@ -3,18 +3,21 @@
 //!
 //! The model assumes that
 //! - nothing changes between the facts and the steps of one round, apart from the steps themselves;
-//! - only `Initialize`, `AddNodes`, `CreatePrincipal` and `RestartAll` can end half done;
+//! - only `Initialize`, `Certify`, `AddNodes`, `ReplaceNode`, `CreatePrincipal` and `RestartAll` can
+//!   end half done;
+//! - while the safe is away, share holders approve whatever a run asks for, before the next run;
 //! - every node unseals itself, and all reach the same backup location;
-//! - the cluster remembers removed nodes and principals;
+//! - the cluster remembers removed nodes and principals, and revoked certificates;
 //! - whoever restores the cluster elsewhere disables the old nodes.
 
-use std::collections::{BTreeSet, HashSet};
+mod cases;
+
+use std::collections::BTreeSet;
 
 use super::*;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const CLIENTS: [&str; 2] = ["app", "web"];
-const EVENTS_MAX: u8 = 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Membership {
@@ -22,7 +25,18 @@ enum Membership {
     Outside,
     Admitted,
     Voter,
+    /// A recovery or a replacement has dropped the node.
+    Lost,
     Removed,
+}
+
+/// What the share holders have approved.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Approvals {
+    #[default]
+    Nothing,
+    Certificates,
+    Admissions,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -30,8 +44,9 @@ struct Machine {
     membership: Membership,
     has_data: bool,
     has_domain_id: bool,
+    /// Whether the directory has a usable certificate for the machine's key.
     is_certified: bool,
-    is_installed: bool,
+    certificate: CertificateFacts,
     /// Counts the edits of the description that the configuration has.
     edits: u8,
     is_disabled: bool,
@@ -44,6 +59,8 @@ struct Application {
     /// `Some(false)`: removed.
     has_principal: Option<bool>,
     is_noted: bool,
+    is_unfinished: bool,
+    is_revoked: bool,
     has_key: bool,
     endpoints: Option<Vec<String>>,
 }
@@ -56,6 +73,9 @@ struct Site {
     init: InitProgress,
     is_first_setup: bool,
     is_safe_away: bool,
+    approvals: Approvals,
+    /// Whether the user passes `--replace n3`.
+    may_replace: bool,
     has_backups: bool,
     has_journal: bool,
     has_key: bool,
@@ -106,11 +126,16 @@ impl Site {
                 name,
                 MemberFacts {
                     is_voter: it.membership == Membership::Voter,
+                    is_open: it.has_data && it.is_running,
                     seal: Some(conclave_seal::SealKind::File),
                 },
             )
         });
-        let principals = clients().filter(|(_, it)| it.has_principal == Some(true));
+        let clients_with = |wanted: fn(&Application) -> bool| -> BTreeSet<String> {
+            clients().filter(|(_, it)| wanted(it)).map(|(name, _)| name).collect()
+        };
+        let mut principals = clients_with(|it| it.has_principal == Some(true));
+        principals.insert("admin".to_owned());
         let cluster =
             (self.init == InitProgress::Finished && self.serves()).then(|| ClusterFacts {
                 members: members.collect(),
@@ -118,17 +143,23 @@ impl Site {
                     .filter(is(Membership::Removed))
                     .map(|(name, _)| name)
                     .collect(),
-                principals: principals.map(|(name, _)| name).chain(["admin".to_owned()]).collect(),
+                lost_nodes: machines().filter(is(Membership::Lost)).map(|(name, _)| name).collect(),
+                principals,
+                unused_principals: clients_with(|it| !it.is_revoked && it.endpoints.is_none()),
                 has_journal: self.has_journal,
                 can_approve: !self.is_safe_away,
+                approved_nodes: machines()
+                    .filter(|_| self.approvals == Approvals::Admissions)
+                    .map(|(name, _)| name)
+                    .collect(),
             });
         let nodes = machines().take(self.nodes_listed).map(|(name, it)| {
-            let is_same = it.is_installed && it.edits == self.edits;
+            let is_same = it.certificate != CertificateFacts::Absent && it.edits == self.edits;
             let facts = NodeFacts {
                 has_data: it.has_data,
                 has_domain_id: it.has_domain_id,
                 has_current_domain_id: it.has_domain_id,
-                has_certificate: it.is_installed,
+                certificate: it.certificate,
                 changes: if is_same { vec![] } else { vec!["backup.keep".to_owned()] },
                 is_disabled: it.is_disabled,
                 is_running: it.is_running,
@@ -148,10 +179,9 @@ impl Site {
             is_initialized_now,
             has_shares: self.init != InitProgress::NotBegun && !self.is_safe_away,
             is_safe_on_node: false,
-            created_clients: clients()
-                .filter(|(_, it)| it.is_noted)
-                .map(|(name, _)| name)
-                .collect(),
+            created_clients: clients_with(|it| it.is_noted),
+            unfinished_clients: clients_with(|it| it.is_unfinished),
+            replaceable_nodes: self.may_replace.then(|| "n3".to_owned()).into_iter().collect(),
             nodes: nodes.collect(),
             agents: agents.collect(),
             backups: Some(location),
@@ -164,26 +194,20 @@ impl Site {
     /// Returns false if the step fails.
     fn apply(&mut self, step: &Step, seen: &mut Vec<Self>) -> bool {
         match step {
-            Step::Certify { nodes, clients } => {
-                if self.is_safe_away {
-                    return false;
-                }
-                for name in nodes {
-                    let machine = &mut self.machines[node_index(name)];
-                    assert!(!machine.has_data && machine.membership != Membership::Removed);
-                    machine.is_certified = true;
-                }
-                for index in clients.iter().filter_map(|name| client_index(name)) {
-                    let application = &mut self.applications[index];
-                    assert_ne!(application.has_principal, Some(true), "undoes a revocation");
-                    application.has_key = true;
-                }
-            }
-            Step::Install(name) | Step::Reconfigure(name, _) => {
+            Step::Certify { nodes, clients } => return self.certify(nodes, clients, seen),
+            Step::Install(name) | Step::InstallCertificate(name) => {
                 let machine = &mut self.machines[node_index(name)];
-                assert_eq!(machine.has_data, matches!(step, Step::Reconfigure(..)));
+                assert_eq!(machine.has_data, matches!(step, Step::InstallCertificate(_)));
+                let is_usable = machine.certificate == CertificateFacts::Usable;
+                assert!(!(machine.has_data && is_usable), "overwrites a member's certificate");
                 assert!(machine.is_certified);
-                (machine.is_installed, machine.edits, machine.is_stale) = (true, self.edits, true);
+                machine.certificate = CertificateFacts::Usable;
+                (machine.edits, machine.is_stale) = (self.edits, true);
+            }
+            Step::Reconfigure(name, _) => {
+                let machine = &mut self.machines[node_index(name)];
+                assert_eq!(machine.certificate, CertificateFacts::Usable);
+                (machine.edits, machine.is_stale) = (self.edits, true);
             }
             Step::SetDomainId(name) => {
                 let machine = &mut self.machines[node_index(name)];
@@ -192,7 +216,8 @@ impl Site {
             Step::Start(name) => {
                 let machine = &mut self.machines[node_index(name)];
                 assert!(!(machine.has_data && machine.is_disabled), "revives a superseded node");
-                assert!(machine.is_installed && !(machine.has_data && machine.is_running));
+                assert_eq!(machine.certificate, CertificateFacts::Usable);
+                assert!(!(machine.has_data && machine.is_running));
                 (machine.is_running, machine.is_stale, machine.is_disabled) = (true, false, false);
             }
             Step::Restart(name) => {
@@ -210,24 +235,24 @@ impl Site {
                 }
             }
             Step::Initialize => return self.initialize(seen),
-            Step::AddNodes(names) => {
-                assert!(!self.is_safe_away);
-                for membership in [Membership::Admitted, Membership::Voter] {
-                    for name in names {
-                        let machine = &mut self.machines[node_index(name)];
-                        assert!(matches!(
-                            machine.membership,
-                            Membership::Outside | Membership::Admitted
-                        ));
-                        assert!(machine.is_running && machine.has_domain_id);
-                        (machine.membership, machine.has_data) = (membership, true);
-                    }
-                    seen.push(self.clone());
-                }
+            Step::AddNodes(names) => self.admit(names, seen),
+            Step::ReplaceNode(name) => {
+                assert!(self.may_replace && name == "n3", "replaces a member unasked");
+                let machine = &mut self.machines[node_index(name)];
+                assert!(machine.membership == Membership::Voter && !machine.has_data);
+                machine.membership = Membership::Lost;
+                seen.push(self.clone());
+                self.admit(std::slice::from_ref(name), seen);
             }
-            Step::RequestApprovals(_) => return false,
+            Step::RequestApprovals(_) => {
+                self.approvals = Approvals::Admissions;
+                seen.push(self.clone());
+                return false;
+            }
             Step::CreatePrincipal(name) => {
                 let index = client_index(name).unwrap();
+                self.applications[index].is_unfinished = true;
+                seen.push(self.clone());
                 if self.applications[index].has_principal.is_some() {
                     return false;
                 }
@@ -250,6 +275,61 @@ impl Site {
             Step::EndFirstSetup => (self.is_first_setup, self.was_finished) = (false, true),
         }
         true
+    }
+
+    fn certify(&mut self, nodes: &[String], clients: &[String], seen: &mut Vec<Self>) -> bool {
+        let exists = self.init == InitProgress::Finished;
+        let clients: Vec<_> = clients.iter().filter_map(|name| client_index(name)).collect();
+        let needs_signature =
+            nodes.iter().any(|name| !self.machines[node_index(name)].is_certified)
+                || clients.iter().any(|index| !self.applications[*index].has_key);
+        if self.is_safe_away && !exists {
+            return false;
+        }
+        if self.is_safe_away && needs_signature && self.approvals != Approvals::Certificates {
+            self.approvals = Approvals::Certificates;
+            seen.push(self.clone());
+            return false;
+        }
+        if self.approvals == Approvals::Certificates {
+            self.approvals = Approvals::Nothing;
+        }
+        for name in nodes {
+            let machine = &mut self.machines[node_index(name)];
+            assert_ne!(machine.membership, Membership::Removed, "undoes a removal");
+            assert_ne!(machine.certificate, CertificateFacts::Revoked, "undoes a revocation");
+            assert!(
+                !exists || machine.certificate != CertificateFacts::Usable,
+                "needs no certificate"
+            );
+            machine.is_certified = true;
+        }
+        for index in clients {
+            let application = &mut self.applications[index];
+            assert_eq!(application.has_principal == Some(true), exists, "gets no rights");
+            assert!(!application.is_revoked, "undoes a revocation");
+            application.has_key = true;
+            seen.push(self.clone());
+            self.applications[index].is_unfinished = false;
+        }
+        true
+    }
+
+    fn admit(&mut self, names: &[String], seen: &mut Vec<Self>) {
+        assert!(!self.is_safe_away || self.approvals == Approvals::Admissions);
+        for membership in [Membership::Admitted, Membership::Voter] {
+            for name in names {
+                let machine = &mut self.machines[node_index(name)];
+                let is_outside =
+                    matches!(machine.membership, Membership::Outside | Membership::Lost);
+                assert!(
+                    machine.membership == Membership::Admitted || (is_outside && !machine.has_data)
+                );
+                assert!(machine.is_running && machine.has_domain_id);
+                (machine.membership, machine.has_data) = (membership, true);
+            }
+            seen.push(self.clone());
+        }
     }
 
     fn initialize(&mut self, seen: &mut Vec<Self>) -> bool {
@@ -298,113 +378,4 @@ impl Site {
         }
         panic!("the rounds do not end: {self:?}");
     }
-
-    /// The states after one action of a person, or one accident.
-    fn events(&self) -> Vec<Self> {
-        let mut next = Vec::new();
-        let mut add = |change: &dyn Fn(&mut Self)| {
-            let mut site = Self { events: self.events + 1, ..self.clone() };
-            change(&mut site);
-            next.push(site);
-        };
-        let empty =
-            |it: &mut Machine| *it = Machine { membership: it.membership, ..Machine::default() };
-        add(&|site| site.machines.iter_mut().for_each(empty));
-        add(&|site| site.machines.iter_mut().for_each(|it| it.has_data = false));
-        add(&|site| site.machines.iter_mut().for_each(|it| it.is_running = false));
-        add(&|site| empty(&mut site.machines[0]));
-        add(&|site| site.machines[1].is_running = false);
-        add(&|site| site.edits += 1);
-        // The cluster is restored elsewhere.
-        add(&|site| {
-            site.machines.iter_mut().for_each(|it| (it.is_disabled, it.is_running) = (true, false));
-        });
-        add(&|site| site.is_safe_away = true);
-        add(&|site| (site.nodes_listed, site.clients_listed) = (3, 2));
-        add(&|site| {
-            site.applications[0] =
-                Application { has_key: false, endpoints: None, ..site.applications[0].clone() }
-        });
-        // The directory and the safe are lost.
-        add(&|site| (site.init, site.is_first_setup) = (InitProgress::NotBegun, false));
-        if self.init == InitProgress::Finished && self.serves() {
-            add(&|site| site.applications[0].has_principal = Some(false));
-            if self.machines[2].membership != Membership::Outside {
-                add(&|site| site.machines[2].membership = Membership::Removed);
-                add(&|site| {
-                    site.machines[2] =
-                        Machine { membership: Membership::Removed, ..Machine::default() }
-                });
-            }
-        }
-        if self.was_finished {
-            add(&|site| (site.has_journal, site.has_key) = (false, false));
-        }
-        next
-    }
-
-    fn check_complete(&self) {
-        let endpoints: Vec<_> =
-            self.description().nodes.iter().map(crate::Node::endpoint).collect();
-        assert!(self.has_journal && self.has_key && !self.is_first_setup, "{self:?}");
-        assert_eq!(self.applications[0].endpoints, Some(endpoints));
-        for it in &self.machines[..self.nodes_listed] {
-            assert!(it.membership == Membership::Voter && it.has_domain_id && !it.is_stale);
-        }
-    }
-}
-
-#[test]
-fn no_interruption_and_no_description_makes_a_run_harm_a_cluster() {
-    let mut open = [1, 3]
-        .map(|nodes_listed| Site { nodes_listed, clients_listed: 1, ..Site::default() })
-        .to_vec();
-    let mut visited = HashSet::new();
-    let mut descriptions = std::collections::BTreeMap::new();
-    let mut refusals = BTreeSet::new();
-    while let Some(site) = open.pop() {
-        if !visited.insert(site.clone()) {
-            continue;
-        }
-        if site.events < EVENTS_MAX {
-            open.extend(site.events());
-        }
-        let size = (site.nodes_listed, site.clients_listed);
-        let description = descriptions.entry(size).or_insert_with(|| site.description());
-        let mut after = site.clone();
-        let outcome = after.run(description, &mut open);
-        if site.events == 0 {
-            assert_eq!(outcome, Ok(true), "a repeated run does not finish {site:?}");
-            after.check_complete();
-        }
-        if site.was_finished && site.machines.iter().all(|it| !it.has_data) {
-            assert!(outcome.is_err() && after == site, "{site:?}");
-        }
-        refusals.extend(outcome.err().map(|it| format!("{it:?}")));
-    }
-    for expected in
-        ["AllDataLost", "HasBackups", "ForeignNode", "DataLost", "NotServing", "Disabled"]
-    {
-        assert!(refusals.iter().any(|it| it.starts_with(expected)), "{expected}: {refusals:?}");
-    }
-}
-
-#[test]
-fn a_member_keeps_its_address_and_the_settings_of_its_seal() {
-    let mut site = Site { nodes_listed: 1, clients_listed: 1, ..Site::default() };
-    assert_eq!(site.run(&site.description(), &mut Vec::new()), Ok(true));
-    let plan_with = |from: &str, to: &str, change: &str| {
-        let text = first_description(&["n1".parse().unwrap()], Some("/shared")).replace(from, to);
-        let mut facts = site.facts(false);
-        facts.nodes.get_mut("n1").unwrap().changes = vec![change.to_owned()];
-        plan(&Description::parse(text.as_bytes()).unwrap(), &facts).map(|plan| plan.steps)
-    };
-    let steps = plan_with("type = \"file\"", "type = \"operator\"", "seal.type").unwrap();
-    assert_eq!(steps.last(), Some(&Step::Restart("n1".to_owned())));
-    let without_key = plan_with("type = \"file\"\nfile =", "type = \"operator\"\n#", "seal.type");
-    assert_eq!(without_key, Err(Refusal::SealMissing { node: "n1".to_owned(), seal: "file" }));
-    let steps = plan_with("/shared", "/other", "backup.to").unwrap();
-    assert_eq!(steps.last(), Some(&Step::AdoptBackups));
-    let moved = plan_with("address = \"n1\"", "address = \"n7\"", "peer.advertise");
-    assert!(matches!(moved, Err(Refusal::FixedSetting { .. })));
 }

@@ -1,9 +1,11 @@
 //! Decides which steps are missing.
 
+mod members;
+
 use conclave_kms::access::BuiltInRole;
 use conclave_seal::SealKind;
 
-use super::facts::{AgentFacts, ClusterFacts, Facts, InitProgress, NodeFacts};
+use super::facts::{AgentFacts, CertificateFacts, ClusterFacts, Facts, InitProgress, NodeFacts};
 use super::{Refusal, Step, administrator};
 use crate::description::Description;
 use crate::node_config::settings_of;
@@ -105,9 +107,15 @@ impl<'a> Planner<'a> {
     /// running node is touched. It may also have been restored elsewhere, so no step does more than a
     /// reboot would.
     fn plan_start(&mut self) -> Result<(), Refusal> {
+        let mut refusal = Refusal::NotServing;
         for (name, node) in self.nodes().filter(|(_, node)| node.has_data && !node.is_running) {
             if node.is_disabled {
                 return Err(Refusal::Disabled(name));
+            }
+            // Once the others serve, it can get a certificate.
+            if node.certificate != CertificateFacts::Usable {
+                refusal = Refusal::Expired(name);
+                continue;
             }
             if self.facts.init == InitProgress::Finished {
                 self.plan.notes.push(format!(
@@ -122,7 +130,7 @@ impl<'a> Planner<'a> {
         if self.facts.init != InitProgress::Finished {
             self.add(Step::Initialize);
         }
-        if self.plan.steps.is_empty() { Err(Refusal::NotServing) } else { Ok(()) }
+        if self.plan.steps.is_empty() { Err(refusal) } else { Ok(()) }
     }
 
     fn plan_changes(&mut self, cluster: &ClusterFacts) -> Result<(), Refusal> {
@@ -130,49 +138,36 @@ impl<'a> Planner<'a> {
             return Err(Refusal::NotShared("backup.to"));
         }
         self.check_seals(cluster)?;
-        let new_nodes = self.find_new_nodes(cluster)?;
-        let new_clients = self.find_new_clients(cluster);
-        let needs_files = |node: &NodeFacts| {
-            !node.has_data && (!node.has_certificate || !node.changes.is_empty())
-        };
-        let uninstalled = new_nodes.iter().filter(|(_, node)| needs_files(node));
-        let nodes: Vec<_> = uninstalled.map(|(name, _)| name.clone()).collect();
-        if !nodes.is_empty() || !new_clients.is_empty() {
-            self.add(Step::Certify { nodes, clients: new_clients.clone() });
+        let gaps = self.find_gaps(cluster)?;
+        // A restart waits for all other voters, so the changes follow in the next round.
+        if !gaps.emptied.is_empty() || !gaps.uncertified.is_empty() {
+            self.plan_repairs(cluster, &gaps);
+            return Ok(());
         }
+        let new_clients = self.plan_principals(cluster);
+        self.plan_certificates(&gaps.new, &new_clients);
         self.plan_voters(cluster);
         self.plan_moves(cluster);
         if self.facts.is_first_setup {
             self.plan_first_setup(cluster);
         }
 
-        for (name, node) in &new_nodes {
-            // A restart would void the approvals that share holders have made for this process.
-            let mut needs_start = !node.is_running || (node.is_stale && !node.has_data);
-            if needs_files(node) {
-                self.add(Step::Install(name.clone()));
-                needs_start = true;
-            }
-            if !node.has_data && !node.has_current_domain_id {
-                self.add(Step::SetDomainId(name.clone()));
-                needs_start = true;
-            }
-            if needs_start {
-                self.add(Step::Start(name.clone()));
-            }
+        for (name, node) in &gaps.new {
+            self.plan_process(name, node);
         }
-        let new_nodes: Vec<_> = new_nodes.into_iter().map(|(name, _)| name).collect();
+        let new_nodes: Vec<_> = gaps.new.into_iter().map(|(name, _)| name).collect();
         if !new_nodes.is_empty() && self.nodes().count() == 2 {
             self.plan.notes.push("two nodes survive no failure; list three".to_owned());
         }
-        if cluster.can_approve && !new_nodes.is_empty() {
+        if !cluster.can_admit(&new_nodes) {
+            self.plan_agents(cluster, &[], &new_clients);
+            self.add(Step::RequestApprovals(new_nodes));
+            return Ok(());
+        }
+        if !new_nodes.is_empty() {
             self.add(Step::AddNodes(new_nodes.clone()));
         }
-        self.plan.steps.extend(new_clients.iter().cloned().map(Step::CreatePrincipal));
-        self.plan_agents(cluster, &new_clients);
-        if !cluster.can_approve && !new_nodes.is_empty() {
-            self.add(Step::RequestApprovals(new_nodes));
-        }
+        self.plan_agents(cluster, &new_nodes, &new_clients);
         Ok(())
     }
 
@@ -197,39 +192,9 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// The nodes of the description that do not vote yet, and were never removed.
-    fn find_new_nodes(
-        &mut self,
-        cluster: &ClusterFacts,
-    ) -> Result<Vec<(String, &'a NodeFacts)>, Refusal> {
-        let is_listed =
-            |name: &str| self.description.nodes.iter().any(|it| it.name.as_ref() == name);
-        for name in cluster.members.keys().filter(|name| !is_listed(name)) {
-            self.plan.notes.push(format!(
-                "{name} is a member, but not in the description; list it, or run `conclave node remove {name}`"
-            ));
-        }
-        for name in cluster.removed_nodes.iter().filter(|name| is_listed(name)) {
-            self.plan.notes.push(format!(
-                "{name} was removed from the cluster, and stays removed; delete it from the description, or bring it back with `conclave node add` (guides/nodes.md)"
-            ));
-        }
-        let mut new_nodes = Vec::new();
-        for (name, node) in self.nodes().filter(|(name, _)| !cluster.removed_nodes.contains(name)) {
-            match cluster.members.get(&name) {
-                Some(member) if member.is_voter && node.has_data => {}
-                Some(member) if member.is_voter => return Err(Refusal::DataLost(name)),
-                None if node.has_data || awaits_other_cluster(node) => {
-                    return Err(Refusal::ForeignNode(name));
-                }
-                _ => new_nodes.push((name, node)),
-            }
-        }
-        Ok(new_nodes)
-    }
-
-    /// The cluster refuses the name of a removed principal, so a lost note undoes no removal either.
-    fn find_new_clients(&mut self, cluster: &ClusterFacts) -> Vec<String> {
+    /// Returns the clients that need their first certificate. The cluster refuses the name of a removed
+    /// principal, so a lost note undoes no removal either.
+    fn plan_principals(&mut self, cluster: &ClusterFacts) -> Vec<String> {
         let listed = &self.description.clients;
         for name in self.facts.created_clients.intersection(&cluster.principals) {
             if listed.iter().all(|client| client.name.as_ref() != name.as_str()) {
@@ -241,14 +206,21 @@ impl<'a> Planner<'a> {
         let mut new_clients = Vec::new();
         for client in &self.description.clients {
             let name = client.name.to_string();
+            let is_unfinished = self.facts.unfinished_clients.contains(&name);
             if cluster.principals.contains(&name) {
-                continue;
-            }
-            if self.facts.created_clients.contains(&name) {
+                if is_unfinished && cluster.unused_principals.contains(&name) {
+                    new_clients.push(name);
+                } else if is_unfinished {
+                    self.plan.notes.push(format!(
+                        "{name} may have had a certificate by now, and so gets none here. If it needs one, enrol it with a token (guides/certificates.md). Then delete setup/changes/{name}.unfinished"
+                    ));
+                }
+            } else if self.facts.created_clients.contains(&name) {
                 self.plan.notes.push(format!(
                     "the principal {name} was removed, and stays removed; delete it from the description"
                 ));
             } else {
+                self.add(Step::CreatePrincipal(name.clone()));
                 new_clients.push(name);
             }
         }
@@ -257,8 +229,7 @@ impl<'a> Planner<'a> {
 
     /// Starts the stopped voters first, because a restart waits for all others.
     fn plan_voters(&mut self, cluster: &ClusterFacts) {
-        let is_voter = |name: &str| cluster.members.get(name).is_some_and(|it| it.is_voter);
-        let mut voters: Vec<_> = self.nodes().filter(|(name, _)| is_voter(name)).collect();
+        let mut voters: Vec<_> = self.nodes().filter(|(name, _)| cluster.is_voter(name)).collect();
         voters.sort_by_key(|(_, node)| node.is_running);
         let restarts_all = self.facts.is_initialized_now
             && self.facts.is_first_setup
@@ -322,11 +293,8 @@ impl<'a> Planner<'a> {
         self.add(Step::EndFirstSetup);
     }
 
-    fn plan_agents(&mut self, cluster: &ClusterFacts, new_clients: &[String]) {
-        let will_vote = |name: &str| match cluster.members.get(name) {
-            Some(member) if member.is_voter => true,
-            _ => cluster.can_approve && !cluster.removed_nodes.contains(name),
-        };
+    fn plan_agents(&mut self, cluster: &ClusterFacts, added: &[String], new_clients: &[String]) {
+        let will_vote = |name: &str| cluster.is_voter(name) || added.iter().any(|it| it == name);
         let voters = self.description.nodes.iter().filter(|node| will_vote(node.name.as_ref()));
         let wanted: Vec<_> = voters.map(crate::Node::endpoint).collect();
         for (client, agent) in &self.facts.agents {
@@ -343,9 +311,4 @@ impl<'a> Planner<'a> {
             }
         }
     }
-}
-
-/// An empty node with the id of another cluster may be waiting for that cluster's restore.
-fn awaits_other_cluster(node: &NodeFacts) -> bool {
-    node.has_domain_id && !node.has_current_domain_id && !node.has_certificate
 }
