@@ -154,6 +154,14 @@ groups:
 
   - name: conclave-machines
     rules:
+      - alert: ConclaveCalendarDue
+        expr: max by (job, account) (conclave_calendar_due_rows unless on (job, instance) conclave_quorum_bool == 0) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavecalendardue"
+          summary: "Something of the account {{ $labels.account }} in {{ $labels.job }} ends soon, or has ended"
+          description: "Run `conclave doctor` as an operator or an auditor of that account. It names each end with its next step."
       # The second half of these two rules is for nodes of an older version.
       - alert: ConclaveCertificateExpiring
         expr: conclave_certificate_renew_after_seconds < time() or (conclave_certificate_expiry_seconds - time() < 21 * 86400 unless conclave_certificate_renew_after_seconds)
@@ -162,7 +170,7 @@ groups:
         annotations:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavecertificateexpiring"
           summary: "The certificate of {{ $labels.instance }} expires soon"
-          description: "Run `conclave pki issue node`, and replace the files. The node needs no restart."
+          description: "`conclave doctor` names the next step. The node needs no restart."
       - alert: ConclaveCaExpiring
         expr: conclave_ca_renew_after_seconds < time() or (conclave_ca_expiry_seconds - time() < 21 * 86400 unless conclave_ca_renew_after_seconds)
         for: 5m
@@ -178,7 +186,7 @@ groups:
         annotations:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveclientcertificatesexpiring"
           summary: "Client certificates of {{ $labels.job }} are in use and expire soon"
-          description: "`conclave certificate list` names them. Renew or replace them."
+          description: "`conclave doctor` in their account names each of them, with its next step."
       - alert: ConclaveNameUnresolved
         expr: conclave_findings{kind="name-unresolved"} > 0
         for: 5m

@@ -208,8 +208,9 @@ impl LockedOutClients {
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         if !self.by_name.is_empty() {
-            text += "\nThese clients need a new token; an operator or an approver needs a \
-                     certificate from `conclave pki issue` instead:\n";
+            text += "\nThese clients need a new token. A marked person needs --replace with --person, \
+                     if the terms allow it. Other operators and approvers need `conclave pki issue`, \
+                     which the share holders approve; the offline CA is the last resort:\n";
         }
         for (name, cause) in &self.by_name {
             text += &format!("  {name}: {}\n", cause.explanation());

@@ -28,6 +28,7 @@ mod linux_only;
 mod old_syntax;
 mod output;
 mod recovery_file;
+mod reminder;
 #[cfg(target_os = "linux")]
 mod server;
 mod service;
@@ -108,7 +109,13 @@ fn main() -> ExitCode {
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
     // The command then removes its partial file.
     survive_file_size_limit();
-    match dispatch(app, command).await {
+    // `doctor` has the same line in its report, and a shell runs `completions` at each start.
+    let reminds = !matches!(command, Command::Doctor(_) | Command::Completions(_));
+    let done = dispatch(app, command).await;
+    if reminds {
+        reminder::remind_of_renewal(app);
+    }
+    match done {
         Ok(()) => Ok(()),
         Err(error) => Err(commands::scope::limit_absence(app, error).await),
     }

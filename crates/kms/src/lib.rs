@@ -24,6 +24,7 @@
 //! | `model` | names, specs, key material, records, key states, refusals, [`access`], residency rules, and the merge of multi-region keys |
 //! | [`params`] | validated parameters of requests |
 //! | [`ciphertext`] | the ciphertext format |
+//! | [`calendar`] | everything that ends, who can act, and how |
 //! | `engine` | authorization, guarded reads, the transaction builder, retries |
 //! | `operations` | a file per operation, and the table of all operations |
 //!
@@ -34,6 +35,7 @@
 //! operation is audited.
 
 pub mod audit_filter;
+pub mod calendar;
 pub mod ciphertext;
 mod engine;
 mod model;
@@ -127,8 +129,16 @@ pub mod certificates {
         revokes_removed_nodes,
     };
     pub use crate::operations::certificates::{
-        MACHINES_MAX, certificate_status, comes_from_token, find_expiring_certificates,
-        find_principal_refusal, read_certificates, read_issuing_ca,
+        MACHINES_MAX, PruneProgress, certificate_status, comes_from_token,
+        find_expiring_certificates, find_principal_refusal, read_certificates, read_issuing_ca,
+    };
+}
+
+/// The records for a node's own [`calendar`], apart from those about [`certificates`].
+pub mod end_dates {
+    pub use crate::operations::accounts::read_accounts;
+    pub use crate::operations::end_dates::{
+        describe_issuers, read_approvers, read_expiring_keys, read_principals,
     };
 }
 

@@ -17,6 +17,39 @@ pub struct Expiry {
     pub renew_after: i64,
 }
 
+/// The first and the last second of a certificate, as Unix time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lifetime {
+    /// The issuance, for a certificate of the issuing CA, which backdates.
+    pub start: i64,
+    /// The last valid second.
+    pub end: i64,
+}
+
+/// The place of a CA above a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CaRole {
+    /// In the CA file.
+    Root,
+    /// In the certificate file, and of no domain.
+    Intermediate,
+    /// A domain has its key.
+    Issuing,
+}
+
+impl Lifetime {
+    /// The end, with its notice.
+    pub fn expiry(self) -> Expiry {
+        Expiry::new(self.start, self.end)
+    }
+
+    /// The lifetime that ends first.
+    #[must_use]
+    pub fn first_to_end(self, other: Self) -> Self {
+        if other.end < self.end { other } else { self }
+    }
+}
+
 impl Expiry {
     /// The expiry of a certificate with these dates.
     pub fn new(not_before: i64, not_after: i64) -> Self {

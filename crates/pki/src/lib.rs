@@ -33,7 +33,7 @@ mod tls;
 pub use bundle::{BundleError, bundle_cas, normalize_certificates};
 pub use conclave_input::pem_text;
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
-pub use expiry::Expiry;
+pub use expiry::{CaRole, Expiry, Lifetime};
 pub use files::{FileError, read_private, write_private, write_public};
 pub use identity::{Identity, IdentityError, IdentityKind, peer_identity};
 pub use inspect::{

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use conclave_client::{Client, ClientConfig, ClientError};
 use conclave_crypto::{Key, Secret};
-use conclave_pki::{Expiry, IdentityKind, TlsMaterial};
+use conclave_pki::{Expiry, IdentityKind, Lifetime, TlsMaterial};
 use conclave_proto::v1::{DecryptRequest, EncryptRequest, StatusRequest, StatusResponse};
 use conclave_seal::DomainId;
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
@@ -65,6 +65,11 @@ impl ConclaveSession {
     /// The end of the client certificate, or of an issuer that ends earlier.
     pub(crate) fn expiry(&self) -> Expiry {
         self.tls.expiry().and(self.tls.issuer_expiry())
+    }
+
+    /// The lifetime that has this end.
+    pub(crate) fn lifetime(&self) -> Lifetime {
+        self.tls.first_to_end()
     }
 
     pub(crate) async fn encrypt(

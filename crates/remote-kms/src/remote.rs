@@ -27,7 +27,7 @@ pub struct RemoteKms {
 
 enum Session {
     Aws(AwsSession),
-    Conclave(ConclaveSession),
+    Conclave(Box<ConclaveSession>),
 }
 
 impl RemoteKms {
@@ -133,7 +133,7 @@ impl RemoteKms {
             Provider::Conclave(settings) => {
                 let session = ConclaveSession::open(key, settings, resolver).await?;
                 self.note_expiry(&session);
-                (session.credential_names(), Session::Conclave(session))
+                (session.credential_names(), Session::Conclave(Box::new(session)))
             }
         };
         let hash =
@@ -144,6 +144,7 @@ impl RemoteKms {
 
     fn note_expiry(&self, session: &ConclaveSession) {
         let (mut status, expiry) = (self.lock(), session.expiry());
+        status.certificate_not_before = session.lifetime().start;
         status.certificate_not_after = expiry.not_after;
         status.certificate_renew_after = expiry.renew_after;
     }

@@ -133,7 +133,9 @@ impl Evidence {
             let proof = proofs.find(|it| (it.generation, it.share) == (self.generation.0, share));
             let proved_ms = proof.map_or(0, |proof| proof.signed_ms);
             let is_proved = self.is_recent(proved_ms, self.proof_age_ms_max);
-            OperatorShareStatus { share, proved_ms, is_proved }
+            let valid_until_ms =
+                proof.map_or(0, |proof| proof.signed_ms.saturating_add(self.proof_age_ms_max));
+            OperatorShareStatus { share, proved_ms, is_proved, valid_until_ms }
         };
         (1..=self.split.shares().into()).map(status).collect()
     }

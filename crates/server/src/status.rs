@@ -139,6 +139,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         ca_not_after: active.material.issuer_expiry().not_after,
         certificate_renew_after: active.material.expiry().renew_after,
         ca_renew_after: active.material.issuer_expiry().renew_after,
+        end_dates: node.end_dates(),
         // Before the findings, which must be at least as new.
         journal_checked_start: Some(hosted.journal.checked_start()),
         findings: node.findings.list(),
@@ -218,6 +219,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             ca_not_after: material.issuer_expiry().not_after,
             certificate_renew_after: material.expiry().renew_after,
             ca_renew_after: material.issuer_expiry().renew_after,
+            end_dates: node.end_dates(),
             findings: node.findings.list(),
             ..NodeStatus::default()
         });
@@ -399,6 +401,7 @@ pub(crate) async fn fetch_member_status(
         // A thief of the member's TLS key can write these texts.
         report.findings.clear();
         report.followers.clear();
+        report.end_dates.retain(|date| date.link.is_empty());
         report.kms_seal = None;
         report.has_backup_schedule = false;
         report.activity = None;
@@ -459,6 +462,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         ca_not_after: report.ca_not_after,
         certificate_renew_after: report.certificate_renew_after,
         ca_renew_after: report.ca_renew_after,
+        end_dates: report.end_dates,
         findings: report.findings,
         journal_checked_start: report.journal_checked_start,
         hsm_status: report.hsm_status,

@@ -33,7 +33,9 @@ impl Object {
         }
         let user = cluster.client(&principal)?;
         let (name, roles) = (principal.clone(), vec!["key-user".to_owned()]);
-        admin.create_principal(v1::CreatePrincipalRequest { name, roles, tags: [].into() }).await?;
+        admin
+            .create_principal(v1::CreatePrincipalRequest { name, roles, ..Default::default() })
+            .await?;
         Ok(Self { keys, alias, principal, user, ciphertexts: Mutex::default() })
     }
 

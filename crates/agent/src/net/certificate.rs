@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conclave_input::time::now_ms;
+use conclave_kms::calendar::{Facts, list_ends};
 use conclave_pki::ServerCertificate;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
@@ -51,11 +52,11 @@ fn load_certificate(cert: &Path, key: &Path) -> Result<ServerCertificate, SetupE
 
 /// The words for a warning, if the certificate should be replaced.
 fn describe_expiry(certificate: &ServerCertificate) -> Option<&'static str> {
-    let now = (now_ms() / 1000).cast_signed();
-    let state = if now > certificate.expiry.not_after {
-        "has expired; replace it"
-    } else {
-        "expires soon; replace it"
-    };
-    (now > certificate.expiry.renew_after).then_some(state)
+    let now_ms = now_ms();
+    let rows =
+        list_ends(&Facts { now_ms, listener: Some(certificate.lifetime), ..Facts::default() });
+    // A CA that ends after a short-lived certificate may be due before it.
+    let has_due_ca = (now_ms / 1000).cast_signed() > certificate.expiry.renew_after;
+    let row = rows.first().filter(|row| row.is_due(now_ms) || has_due_ca)?;
+    Some(if row.has_ended(now_ms) { "has expired; replace it" } else { "expires soon; replace it" })
 }

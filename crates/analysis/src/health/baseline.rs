@@ -4,9 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_proto::v1::StatusResponse;
+use conclave_proto::v1::{FindingKind, StatusResponse};
 use serde::{Deserialize, Serialize};
 
+use super::calendar::{CHECK, Calendar};
+use super::code::Code;
 use super::problem::Problem;
 
 /// The state of a cluster before a change.
@@ -20,10 +22,13 @@ pub struct Baseline {
     /// The values whose changes are worth a line in the report, by name.
     facts: BTreeMap<String, String>,
     pub problems: Vec<Problem>,
+    /// Whether the problems have every due file of the calendar. Version 0.5 knows fewer of them.
+    #[serde(default)]
+    has_calendar: bool,
 }
 
 impl Baseline {
-    pub fn new(status: &StatusResponse, problems: &[Problem]) -> Self {
+    pub fn new(status: &StatusResponse, problems: &[Problem], calendar: &Calendar) -> Self {
         let longest = status.nodes.iter().max_by_key(|node| node.audit_size);
         Self {
             audit_verifier_key: status.audit_verifier_key.clone(),
@@ -31,7 +36,33 @@ impl Baseline {
             audit_head: longest.map(|node| node.audit_head.clone()).unwrap_or_default(),
             facts: facts(status),
             problems: problems.to_vec(),
+            has_calendar: calendar.has_all_files(),
         }
+    }
+
+    /// The earlier problems, with those of the present `calendar` that the earlier run could not
+    /// report. These take the place of earlier problems that have only changed their form.
+    pub fn list_known_problems(&self, calendar: &Calendar) -> Vec<Problem> {
+        let mut known = self.problems.clone();
+        if self.has_calendar {
+            return known;
+        }
+        let newer = calendar.list_newer_problems();
+        let reshaped = [
+            Code::CaExpiry.as_str().to_owned(),
+            FindingKind::IssuingCaEnding.code(),
+            FindingKind::CertificatesExpiring.code(),
+        ];
+        let of_records = calendar.problems_of(CHECK);
+        known.retain(|old| {
+            let mut present = newer.iter().chain(&of_records);
+            let has_successor =
+                reshaped.contains(&old.code) && present.any(|new| new.code == old.code);
+            // The findings about a retired CA have the code of the issuing CA's row, and stay.
+            !has_successor || old.subject.ends_with(" node") || old.subject.ends_with(" clients")
+        });
+        known.extend(newer);
+        known
     }
 
     /// One line per changed value.

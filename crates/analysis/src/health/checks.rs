@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use conclave_pki::Expiry;
+use conclave_kms::calendar::{Facts, OwnCertificate, PROVE_SHARE, Records};
 use conclave_proto::v1::{
     BackupState, NodeShareState, NodeStatus, RestartReadiness, StatusResponse,
 };
 use conclave_seal::SealKind;
 
 use super::advice::{explain_no_quorum, find_outdated_reporter};
+use super::calendar::{CERTIFICATES, Calendar, SHARES};
 use super::clocks::check_clocks;
 use super::code::Code;
 use super::findings;
@@ -27,10 +28,8 @@ use super::restart_readiness::{NEEDED_NODES_REMEDY, describe_needed_nodes};
 use super::status::{EMPTY_NODE_ADVICE, has_quorum};
 use super::versions::{self, check_versions};
 use crate::account::CallerAccount;
-use crate::text::{utc, utc_secs};
+use crate::text::utc;
 
-/// The notice of an expiry for a node of an older version, which names no date for the renewal.
-const NOTICE_SECONDS: i64 = 21 * 24 * 60 * 60;
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 
 /// Everything that the checks look at.
@@ -41,14 +40,25 @@ pub struct Observation {
     pub is_unproven: bool,
     /// This machine's clock before and after the request for the status, as Unix time.
     pub time_ms: RangeInclusive<u64>,
-    /// The expiry of the client certificate, or of an issuer that expires earlier.
-    pub client_expiry: Option<Expiry>,
+    /// The ends of the caller's own certificate and of its CAs.
+    pub client_expiry: Option<OwnCertificate>,
+}
+
+impl Observation {
+    /// Everything that ends, in the status, in the caller's files and in `records`.
+    pub fn to_calendar(&self, records: Records) -> Calendar {
+        Calendar::new(&Facts {
+            now_ms: *self.time_ms.end(),
+            status: self.status.clone(),
+            own: self.client_expiry.clone(),
+            listener: None,
+            records,
+        })
+    }
 }
 
 const QUORUM: &str = "quorum";
-const CERTIFICATES: &str = "certificates";
 const PLACEMENT: &str = "placement";
-const SHARES: &str = "shares";
 const BACKUP: &str = "backup";
 const RESTART_READINESS: &str = "restart readiness";
 /// The checks that judge the group by the records of the answering node.
@@ -59,14 +69,15 @@ const CHECKS_OF_ACCOUNTS: [&str; 2] = [QUORUM, CERTIFICATES];
 
 type Check = fn(&Observation, &mut Vec<Problem>);
 
-/// The name and the function of each check. The nodes' findings belong to these names too.
+/// The name and the function of each check. The nodes' findings and the calendar's rows belong to
+/// these names too.
 const CHECKS: [(&str, Check); 14] = [
     (QUORUM, check_quorum),
     ("nodes", |seen, problems| check_nodes(&seen.status, problems)),
     (PLACEMENT, |seen, problems| problems.extend(check_placement(&seen.status))),
     ("replicas", check_replicas),
     (versions::CHECK, |seen, problems| problems.extend(check_versions(&seen.status))),
-    (CERTIFICATES, check_certificates),
+    (CERTIFICATES, |_, _| {}),
     ("disks", check_disks),
     ("clocks", |seen, problems| problems.extend(check_clocks(&seen.status, &seen.time_ms))),
     (SHARES, check_shares),
@@ -77,15 +88,24 @@ const CHECKS: [(&str, Check); 14] = [
     ("audit shipping", |_, _| {}),
 ];
 
-/// The name and the problems of each check.
+/// The name and the problems of each check, for a caller who has read no records.
 pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
+    run_checks_with(seen, &seen.to_calendar(Records::default()))
+}
+
+/// Like [`run_checks`]. The caller adds the [calendar's own check](super::calendar::CHECK).
+pub fn run_checks_with(
+    seen: &Observation,
+    calendar: &Calendar,
+) -> Vec<(&'static str, Vec<Problem>)> {
     let is_outdated = find_outdated_reporter(&seen.status).is_some();
     let run = |(name, check): (&'static str, Check)| {
         let mut problems = Vec::new();
         if !(is_outdated && CHECKS_OF_RECORDS.contains(&name)) {
             check(seen, &mut problems);
+            problems.extend(calendar.problems_of(name));
         }
-        problems.extend(findings::problems_of(name, &seen.status));
+        problems.extend(findings::problems_of(name, &seen.status, calendar));
         (name, problems)
     };
     if CallerAccount::of(&seen.status).is_further() {
@@ -152,33 +172,6 @@ fn check_replicas(Observation { status, .. }: &Observation, problems: &mut Vec<P
     }
 }
 
-fn check_certificates(seen: &Observation, problems: &mut Vec<Problem>) {
-    let now = i64::try_from(seen.time_ms.end() / 1000).unwrap_or(i64::MAX);
-    let mut check = |code, subject: &str, what: String, expiry: Expiry, next| {
-        if expiry.not_after != 0 && now > expiry.renew_after {
-            let message = format!("{what} is valid only until {}", utc_secs(expiry.not_after));
-            problems.push(Problem::warning(code, subject, message, next));
-        }
-    };
-    let expiry = |not_after: i64, renew_after| match renew_after {
-        0 => Expiry { not_after, renew_after: not_after.saturating_sub(NOTICE_SECONDS) },
-        _ => Expiry { not_after, renew_after },
-    };
-    for node @ NodeStatus { id, .. } in &seen.status.nodes {
-        let own = expiry(node.certificate_not_after, node.certificate_renew_after);
-        let next =
-            "run `conclave pki issue node`, and replace the files; the node needs no restart";
-        check(Code::CertificateExpiry, id, format!("the certificate of {id}"), own, next);
-        let issuers = expiry(node.ca_not_after, node.ca_renew_after);
-        let next = "replace the CA or the intermediate CA; see docs/guides/certificates.md";
-        check(Code::CaExpiry, id, format!("the CA of {id}"), issuers, next);
-    }
-    let (what, next) = ("your client certificate".to_owned(), "run `conclave pki issue client`");
-    if let Some(expiry) = seen.client_expiry {
-        check(Code::ClientCertificateExpiry, "", what, expiry, next);
-    }
-}
-
 fn check_disks(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
     for NodeStatus { id, disk_free_bytes: free, disk_size_bytes: size, .. } in &status.nodes {
         if *free < size / 100 * DISK_FREE_PERCENT_MIN {
@@ -193,9 +186,8 @@ fn check_disks(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
     }
 }
 
-fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mut Vec<Problem>) {
-    let now = i64::try_from(time_ms.end() / 1000).unwrap_or(i64::MAX);
-    problems.extend(check_kms_seals(status, now));
+fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    problems.extend(check_kms_seals(status));
     problems.extend(check_recovery_key(status));
     if status.pending_epoch != 0 {
         let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
@@ -207,14 +199,11 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
     if let Some(message) = describe_needed_nodes(readiness) {
         problems.push(Problem::warning(Code::RestartNeedsNodes, "", message, NEEDED_NODES_REMEDY));
     }
-    for share in readiness.operator_shares.iter().filter(|share| !share.is_proved) {
+    // The calendar has the proofs that have ended.
+    for share in readiness.operator_shares.iter().filter(|it| !it.is_proved && it.proved_ms == 0) {
         let subject = format!("operator share {}", share.share);
-        let message = match share.proved_ms {
-            0 => format!("{subject} was never proved"),
-            ms => format!("{subject} was not proved since {}", utc(ms)),
-        };
-        let next = "the holder runs `conclave operator prove`. If the share is lost, run `conclave operator deal`";
-        problems.push(Problem::warning(Code::ShareNotProved, &subject, message, next));
+        let message = format!("{subject} was never proved");
+        problems.push(Problem::warning(Code::ShareNotProved, &subject, message, PROVE_SHARE));
     }
     for share in &readiness.node_shares {
         let (id, since) = (&share.node, utc(share.checked_ms));
@@ -336,9 +325,22 @@ fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &
 
 #[cfg(test)]
 mod tests {
+    use conclave_kms::calendar::to_end_date;
+    use conclave_pki::Lifetime;
+    use conclave_proto::v1::EndDateKind;
+
     use super::*;
 
     const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn own_certificate(lifetime: Lifetime) -> Option<OwnCertificate> {
+        Some(OwnCertificate {
+            name: "alice".to_owned(),
+            serial: "01".to_owned(),
+            issuer: String::new(),
+            end_dates: vec![to_end_date(EndDateKind::Certificate, lifetime)],
+        })
+    }
 
     /// The code and the subject of each problem, after a change to a healthy cluster.
     fn problems_after(change: impl FnOnce(&mut Observation)) -> Vec<String> {
@@ -389,7 +391,9 @@ mod tests {
         for (fault, expected) in faults {
             assert_eq!(problems_after(|seen| fault(&mut seen.status.nodes[2])), [expected]);
         }
-        let expired = problems_after(|seen| seen.client_expiry = Some(Expiry::new(0, 1)));
+        let expired = problems_after(|seen| {
+            seen.client_expiry = own_certificate(Lifetime { start: 0, end: 1 })
+        });
         assert_eq!(expired, ["client-certificate-expiry"]);
         assert_eq!(problems_after(|seen| seen.status.pending_epoch = 2), ["dealing-pending"]);
     }
@@ -421,12 +425,13 @@ mod tests {
     fn a_certificate_of_a_day_warns_only_in_its_last_hours() {
         let with_hours_left = |hours: i64| {
             let end = i64::try_from(NOW_MS / 1000).unwrap() + hours * 3_600;
-            let expiry = Expiry::new(end - 86_400, end);
+            let lifetime = Lifetime { start: end - 86_400, end };
+            let expiry = lifetime.expiry();
             problems_after(|seen| {
                 let node = &mut seen.status.nodes[0];
                 node.certificate_not_after = expiry.not_after;
                 node.certificate_renew_after = expiry.renew_after;
-                seen.client_expiry = Some(expiry);
+                seen.client_expiry = own_certificate(lifetime);
             })
         };
         assert_eq!(with_hours_left(8), [""; 0]);

@@ -80,4 +80,11 @@ codes! {
     SecondPersonMissing = "second-person-missing",
     AccessKeyExpiry = "access-key-expiry",
     AccessKeyWithoutExpiry = "access-key-without-expiry",
+    ConfiguredCertificateExpiry = "configured-certificate-expiry",
+    LinkCertificateExpiry = "link-certificate-expiry",
+    ShareProofExpiry = "share-proof-expiry",
+    AccountPeopleExpiry = "account-people-expiry",
+    AccountLockedOut = "account-locked-out",
+    IssuerCaExpiry = "issuer-ca-expiry",
+    KeyMaterialExpiry = "key-material-expiry",
 }

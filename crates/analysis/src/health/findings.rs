@@ -1,8 +1,10 @@
 //! The problems that the nodes report about themselves, with their severity and their remedy.
 
+use conclave_kms::calendar::{ENABLE_NEXT_CA, REPLACE_XKS_FILES};
 use conclave_proto::v1::{Finding, FindingKind, StatusResponse};
 
 use super::advice::FENCE_ADVICE;
+use super::calendar::Calendar;
 use super::problem::{Problem, Severity, runbook};
 
 /// The check of the links to other domains.
@@ -19,13 +21,17 @@ const ISSUER_FETCH_ADVICE: &str = "check that all nodes reach this URL, that it 
 const FULL_DISK_ADVICE: &str =
     "enlarge the disk, or export and archive the audit log; see docs/guides/full-disks.md";
 
-/// The findings of all nodes that belong to `check`.
-pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {
+/// The findings of all nodes that belong to `check`, except those that `calendar` has too.
+pub(super) fn problems_of(
+    check: &str,
+    status: &StatusResponse,
+    calendar: &Calendar,
+) -> Vec<Problem> {
     let mut problems = Vec::new();
     for node in &status.nodes {
         for finding @ Finding { subject, detail, .. } in &node.findings {
             let meaning = meaning(finding.kind());
-            if meaning.check != check {
+            if meaning.check != check || calendar.covers(&node.id, finding) {
                 continue;
             }
             let parts = [meaning.summary, subject, detail].into_iter().filter(|it| !it.is_empty());
@@ -37,6 +43,12 @@ pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> 
                 JOURNAL if finding.kind() != FindingKind::JournalRepositoryDiffers => "journal",
                 _ => node.id.as_str(),
             };
+            let next_step = match calendar.advise_node(&node.id) {
+                Some(remedy) if finding.kind() == FindingKind::RenewalFailing => {
+                    format!("{}: {remedy}", meaning.next_step)
+                }
+                _ => meaning.next_step.to_owned(),
+            };
             let code = finding.kind().code();
             problems.push(Problem {
                 runbook: runbook(&code),
@@ -44,7 +56,7 @@ pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> 
                 subject: format!("{owner} {subject}").trim_end().to_owned(),
                 severity: meaning.severity,
                 message: format!("{} {}", node.id, parts.collect::<Vec<_>>().join(": ")),
-                next_step: meaning.next_step.to_owned(),
+                next_step,
             });
         }
     }
@@ -295,22 +307,20 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::CertificatesExpiring => warning(
             "certificates",
             "reports client certificates that are in use and near their end",
-            "run `conclave certificate list`, and renew or replace these certificates",
+            "let an operator or an auditor run `conclave doctor`, which names each certificate with its next step",
         ),
         FindingKind::RenewalFailing => failure(
             "certificates",
             "cannot renew its certificate",
-            "remove the cause before the certificate ends, or give the node new files from `conclave pki issue node`; see docs/guides/certificates.md",
+            "remove the cause before the certificate ends",
         ),
-        FindingKind::IssuingCaEnding => warning(
-            "certificates",
-            "reports that renewals end",
-            "enable the next issuing CA; see `conclave certificate ca --help`",
-        ),
+        FindingKind::IssuingCaEnding => {
+            warning("certificates", "reports that renewals end", ENABLE_NEXT_CA)
+        }
         FindingKind::XksCertificate => warning(
             "certificates",
             "needs a new certificate for the XKS listener",
-            "replace the files of [xks]. Without a valid certificate, AWS cannot use its external keys",
+            REPLACE_XKS_FILES,
         ),
         FindingKind::Unspecified => warning(
             "nodes",

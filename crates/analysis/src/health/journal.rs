@@ -6,6 +6,7 @@ use conclave_proto::v1::{JournalStatus, StatusResponse};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::calendar::Calendar;
 use super::code::Code;
 use super::findings;
 use super::problem::Problem;
@@ -74,7 +75,7 @@ impl From<&JournalStatus> for JournalJson {
 /// The problems that `conclave doctor` reports about the journal.
 pub fn find_problems(status: &StatusResponse, now_ms: u64) -> Vec<Problem> {
     let mut problems = Vec::from_iter(check_backlog(status, now_ms));
-    problems.extend(findings::problems_of(findings::JOURNAL, status));
+    problems.extend(findings::problems_of(findings::JOURNAL, status, &Calendar::default()));
     problems
 }
 

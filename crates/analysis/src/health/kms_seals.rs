@@ -7,10 +7,8 @@ use conclave_seal::kms::KmsKeyArn;
 
 use super::code::Code;
 use super::problem::Problem;
-use crate::text::utc_secs;
 
-/// `now` is Unix time in seconds.
-pub(super) fn check_kms_seals(status: &StatusResponse, now: i64) -> Vec<Problem> {
+pub(super) fn check_kms_seals(status: &StatusResponse) -> Vec<Problem> {
     let mut problems = Vec::new();
     // The replicas of a multi-region key have different ARNs, but the same material.
     let key_id = |seal: &KmsSealStatus| {
@@ -36,16 +34,6 @@ pub(super) fn check_kms_seals(status: &StatusResponse, now: i64) -> Vec<Problem>
         let message = format!("the KMS credentials of {id} are on the disk with the node's share");
         let next = "move the credentials to a tmpfs, a systemd credential or a mounted secret, and replace them";
         problems.push(Problem::warning(Code::KmsCredentialsOnDataDisk, id, message, next));
-    }
-    for (id, seal) in seals(status) {
-        if seal.certificate_not_after != 0 && now > seal.certificate_renew_after {
-            let end = utc_secs(seal.certificate_not_after);
-            let message =
-                format!("the certificate of {id} for its sealing domain is valid only until {end}");
-            let next =
-                "renew the certificate in the sealing domain, and replace the files of [seal.kms]";
-            problems.push(Problem::warning(Code::KmsCertificateExpiry, id, message, next));
-        }
     }
     problems
 }

@@ -3,6 +3,7 @@
 mod access_keys;
 mod advice;
 mod baseline;
+pub mod calendar;
 mod checks;
 mod choices;
 mod clocks;
@@ -25,7 +26,7 @@ pub mod versions;
 pub use access_keys::check_access_keys;
 pub use advice::{advise_sealed, cause_of, explain_no_quorum, find_outdated_reporter};
 pub use baseline::Baseline;
-pub use checks::{Observation, run_checks};
+pub use checks::{Observation, run_checks, run_checks_with};
 pub use choices::{Choice, find_choices};
 pub use clocks::{describe_clock_offset, find_standstill};
 pub use code::Code;

@@ -92,7 +92,7 @@ fn sealed_problem(node: &NodeStatus) -> Problem {
 fn advise_down(status: &StatusResponse) -> &'static str {
     match has_quorum(status) {
         true => {
-            "start the node, or repair the network. If its certificate is revoked or has expired, run `conclave pki issue node`. If the disk is lost, run `conclave node replace`"
+            "start the node, or repair the network. If its certificate is revoked or has expired, run `conclave pki issue node`, with the share holders or the offline CA. If the disk is lost, run `conclave node replace`"
         }
         false => {
             "start the node, or repair the network, unless the domain was recovered or promoted elsewhere. Without a quorum, no node can be replaced"

@@ -1,7 +1,7 @@
 //! Whether an account still has the two people that its daily work needs.
 
 use conclave_kms::access::BuiltInRole;
-use conclave_proto::CertificateState;
+use conclave_kms::calendar::may_sign_in;
 use conclave_proto::v1::{CertificateInfo, PrincipalInfo};
 
 use super::choices::Choice;
@@ -24,11 +24,11 @@ pub fn check_second_person<'a>(
     let (who, next_step) = match requires_marks {
         true => (
             "marked person",
-            "give a marked person a certificate or the role operator, or let the share holders approve `conclave principal mark NAME`. For a team's last operator, see --successor in `conclave certificate token --help`",
+            "bring a marked person back as the check calendar advises, give one the role operator, or let the share holders approve `conclave principal mark NAME`. For a team's last operator, see --successor in `conclave certificate token --help`",
         ),
         false => (
             "operator or key administrator",
-            "give a second person one of these roles, and a certificate from the offline CA",
+            "bring a person back as the check calendar advises, or give a second person one of these roles and a certificate from `conclave pki issue client`, which the share holders or the offline CA sign",
         ),
     };
     let state = match people[..] {
@@ -58,11 +58,6 @@ pub fn find_sole_operator<'a>(
             only.name
         ),
     })
-}
-
-fn may_sign_in(principal: &PrincipalInfo, inventory: &[CertificateInfo]) -> bool {
-    let mut known = inventory.iter().filter(|it| it.name == principal.name).peekable();
-    known.peek().is_none() || known.any(|it| it.is_in(CertificateState::Valid))
 }
 
 #[cfg(test)]
@@ -95,6 +90,7 @@ mod tests {
             ..Default::default()
         };
         let inventory = [CertificateInfo {
+            kind: "client".to_owned(),
             name: "robbed".to_owned(),
             state: "revoked".to_owned(),
             ..Default::default()

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::calendar::Calendar;
 use super::choices::Choice;
 use super::code::Code;
 use super::problem::{Problem, Severity};
@@ -15,6 +16,8 @@ pub struct Report {
     pub checks: Vec<(&'static str, Vec<Problem>)>,
     /// What the site has given up on purpose.
     pub choices: Vec<Choice>,
+    /// Everything that ends. Its due rows are among the problems.
+    pub calendar: Calendar,
     /// The differences from the baseline.
     pub changes: Vec<String>,
     /// The checks that were not made in full, each with the missing part.

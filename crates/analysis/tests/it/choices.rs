@@ -27,7 +27,12 @@ fn small_site(names: &[&str]) -> StatusResponse {
     };
     let readiness = RestartReadiness {
         ways: vec!["hsm".to_owned(), "operators".to_owned(), "backup".to_owned()],
-        operator_shares: vec![OperatorShareStatus { share: 1, proved_ms: 1, is_proved: true }],
+        operator_shares: vec![OperatorShareStatus {
+            share: 1,
+            proved_ms: 1,
+            is_proved: true,
+            ..Default::default()
+        }],
         node_shares: names.iter().map(share).collect(),
         backup: BackupState::Fresh.into(),
         backup_ms: 1,

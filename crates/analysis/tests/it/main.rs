@@ -6,6 +6,7 @@ mod accounts;
 mod actions;
 mod advice;
 mod aliases;
+mod calendar;
 mod choices;
 mod common;
 mod disaster_advice;

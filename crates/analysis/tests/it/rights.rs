@@ -156,7 +156,7 @@ impl Setup {
             must(
                 &domain,
                 "operator",
-                v1::CreatePrincipalRequest { name: name.into(), roles, tags },
+                v1::CreatePrincipalRequest { name: name.into(), roles, tags, ..Default::default() },
             );
         }
         give_role(&domain, dice.pick(&USERS), "key-user");

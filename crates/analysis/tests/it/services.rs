@@ -43,7 +43,8 @@ fn the_preview_finds_the_key_policies_that_keep_a_service_out() {
 
     create_role(&domain, "loans", rights.to_policy());
     let roles = vec!["loans".to_owned()];
-    let principal = v1::CreatePrincipalRequest { name: "loans".into(), roles, tags: [].into() };
+    let principal =
+        v1::CreatePrincipalRequest { name: "loans".into(), roles, ..Default::default() };
     must(&domain, "operator", principal);
     for (key, (statements, expected)) in keys.iter().zip(cases) {
         let arn = &key.metadata.arn;

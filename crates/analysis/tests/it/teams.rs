@@ -124,7 +124,7 @@ impl Teams {
                 ["operator", "key-user"].into_iter().filter(|_| dice.chance(15)).map(str::to_owned),
             );
             let tags = [("team".to_owned(), dice.pick(&TEAMS).to_owned())].into();
-            v1::CreatePrincipalRequest { name: name.into(), roles, tags }
+            v1::CreatePrincipalRequest { name: name.into(), roles, tags, ..Default::default() }
         });
         Rules {
             mode: dice.pick(&["strict", "strict", "aws"]),

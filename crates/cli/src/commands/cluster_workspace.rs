@@ -142,3 +142,14 @@ impl Workspace {
 pub(crate) fn refuse(path: &Path, problem: impl std::fmt::Display) -> CliError {
     CliError::Usage(printable(&format!("{}: {problem}", path.display())))
 }
+
+/// The certificate of the client `name` in `pki`, for the calendar. Without it, the cluster learns the
+/// end at the first use, so a missing or unfit file is no error.
+pub(crate) fn find_client_certificate(pki: &Path, name: &str) -> Option<String> {
+    let text = files::read_pem_text(&pki.join(format!("{name}.pem"))).ok()?;
+    let identity = conclave_pki::inspect(&text).ok()?.into_iter().next()?.identity?;
+    let is_fit = identity.principal().is_some() && identity.name() == name;
+    // The file may also have the private key.
+    let chain = conclave_pki::normalize_certificates(&text);
+    (is_fit && chain.len() <= conclave_pki::issuing::CHAIN_BYTES_MAX).then_some(chain)
+}

@@ -1,7 +1,7 @@
 //! `conclave doctor`: checks the cluster as an operator would before and after a change.
 //!
-//! Except for `policies`, the checks need only the status, so any client certificate is enough, and
-//! sealed nodes without a quorum answer too.
+//! Except for `calendar` and `policies`, the checks need only the status, so any client certificate is
+//! enough, and sealed nodes without a quorum answer too.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::health::{
-    Baseline, Code, Observation, Problem, Report, Severity, find_choices, find_outdated_reporter,
-    restart_readiness, run_checks, versions,
+    Baseline, Code, Observation, Problem, Report, Severity, calendar, find_choices,
+    find_outdated_reporter, restart_readiness, run_checks, run_checks_with, versions,
 };
 use conclave_input::{Limit, read_text};
-use conclave_inspect::health::{PolicyCheck, check_history, check_policies};
+use conclave_inspect::health::{PolicyCheck, check_history, check_policies, read_calendar};
+use conclave_kms::calendar::{OwnCertificate, Records};
 use conclave_proto::Exception;
 use conclave_proto::v1::FindingKind;
 use serde_json::json;
@@ -52,7 +53,7 @@ pub(crate) async fn examine(
 ) -> Result<(Report, Option<Observation>), CliError> {
     let baseline = args.after.as_deref().map(read_baseline).transpose()?;
     let (client, tls) = (app.client()?, app.tls()?);
-    let client_expiry = Some(tls.expiry().and(tls.issuer_expiry()));
+    let client_expiry = Some(OwnCertificate::of(&tls));
     let began_ms = now_ms();
     let (status, is_proven) = match status::fetch(app, &client, false).await {
         Ok(fetched) => fetched,
@@ -77,6 +78,16 @@ pub(crate) async fn examine(
     if args.before.is_some() || baseline.is_some() {
         status::require_first_account(&seen.status)?;
     }
+    let obstacle = find_obstacle(&seen);
+    if obstacle.is_none() && report.is_serving() {
+        let reader = app.client_without_request_id()?;
+        report.calendar = app.wait("reading the calendar", read_calendar(&reader, &seen)).await;
+        report.checks = run_checks_with(&seen, &report.calendar);
+    } else {
+        let cause = obstacle.unwrap_or("the cluster does not serve");
+        report.calendar = seen.to_calendar(Records::default());
+        report.calendar.gaps.push(format!("the ends in the cluster's records, because {cause}"));
+    }
     if CallerAccount::of(&seen.status).is_further() {
         let gap = "the nodes, shares and backups, which only the first account can see";
         report.checks.push(("cluster", Vec::new()));
@@ -85,27 +96,26 @@ pub(crate) async fn examine(
         report.not_checked.insert(versions::CHECK, gap);
     }
     if let Some(path) = &args.before {
-        write_baseline(&Baseline::new(&seen.status, &report.problems()), path)?;
+        write_baseline(&Baseline::new(&seen.status, &report.problems(), &report.calendar), path)?;
     }
     if let Some(baseline) = &baseline {
         report.changes = baseline.changes(&seen.status);
-        report.compare_problems(&baseline.problems);
+        let known = baseline.list_known_problems(&report.calendar);
+        report.compare_problems(&known);
         let history = app.wait("comparing", check_history(baseline, &client, &seen.status)).await;
         report.checks.push(("history", history.into_iter().collect()));
     }
     // After the comparison, because a change with new operator shares has not failed.
     let proven_id = app.domain().filter(|_| is_proven);
     report.checks.extend(conclave_analysis::health::check_domain_id(&seen.status, proven_id));
-    // After the comparison, because a change of the nodes changes no policy.
-    let mut findings = seen.status.nodes.iter().flat_map(|node| &node.findings);
-    if findings.any(|finding| finding.kind() == FindingKind::ServiceRestricted) {
+    // After the comparison, because a change of the nodes changes no record.
+    report.checks.push((calendar::CHECK, report.calendar.problems_of(calendar::CHECK)));
+    if report.is_serving() && !report.calendar.gaps.is_empty() {
+        report.not_checked.insert(calendar::CHECK, report.calendar.gaps.join("; "));
+    }
+    if let Some(cause) = obstacle {
         report.checks.push(("policies", Vec::new()));
-        report
-            .not_checked
-            .insert("policies", "all policies, because the disks are full".to_owned());
-    } else if seen.status.caller_account_suspended_ms.is_some() {
-        report.checks.push(("policies", Vec::new()));
-        report.not_checked.insert("policies", "all policies, because of the suspension".to_owned());
+        report.not_checked.insert("policies", format!("all policies, because {cause}"));
     } else if report.is_serving() {
         let reader = app.client_without_request_id()?;
         let PolicyCheck { problems, choices, gap } =
@@ -115,6 +125,15 @@ pub(crate) async fn examine(
         report.not_checked.extend(gap.map(|gap| ("policies", gap)));
     }
     Ok((report, Some(seen)))
+}
+
+/// Why a cluster that has a quorum would refuse to list records.
+fn find_obstacle(seen: &Observation) -> Option<&'static str> {
+    let mut findings = seen.status.nodes.iter().flat_map(|node| &node.findings);
+    if findings.any(|finding| finding.kind() == FindingKind::ServiceRestricted) {
+        return Some("the disks are full");
+    }
+    seen.status.caller_account_suspended_ms.map(|_| "of the suspension")
 }
 
 fn finish(
@@ -136,6 +155,7 @@ fn finish(
         "ok": is_ok,
         "problems": problems,
         "choices": report.choices,
+        "calendar": report.calendar.to_json(),
         "changes": report.changes,
         "not_checked": report.not_checked,
         "disk_days_left": first_full.map(|(days, _)| days),
@@ -151,6 +171,9 @@ fn finish(
         }
         for change in &report.changes {
             writeln!(out, "changed  {}", printable(change))?;
+        }
+        if let Some(next) = report.calendar.describe_next() {
+            writeln!(out, "next end: {}", printable(&next))?;
         }
         if let Some((days, node)) = first_full {
             writeln!(out, "disks: {}", describe_forecast(days, &printable(node)))?;

@@ -88,7 +88,12 @@ pub(crate) async fn run(app: &App, command: PrincipalCommand) -> Result<(), CliE
         PrincipalCommand::Create { name, roles, tags } => {
             create(
                 app,
-                CreatePrincipalRequest { name: name.to_string(), roles, tags: context(tags) },
+                CreatePrincipalRequest {
+                    name: name.to_string(),
+                    roles,
+                    tags: context(tags),
+                    ..Default::default()
+                },
             )
             .await
         }

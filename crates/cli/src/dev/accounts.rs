@@ -62,7 +62,7 @@ impl DevAccount {
             connect(caller)?.set_principal_roles(request).await?;
         }
         let roles = vec![BuiltInRole::KeyUser.name().to_owned()];
-        let request = v1::CreatePrincipalRequest { name: app, roles, tags: [].into() };
+        let request = v1::CreatePrincipalRequest { name: app, roles, ..Default::default() };
         connect(&ada)?.create_principal(request).await?;
         Ok(())
     }

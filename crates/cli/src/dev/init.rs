@@ -109,7 +109,7 @@ pub(super) async fn initialize_cluster(
             .create_principal(v1::CreatePrincipalRequest {
                 name: name.to_owned(),
                 roles,
-                tags: [].into(),
+                ..Default::default()
             })
             .await?;
     }

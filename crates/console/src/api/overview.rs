@@ -15,6 +15,7 @@ use conclave_input::time::now_ms;
 use conclave_inspect::access::load;
 use conclave_inspect::health::{PolicyCheck, check_policies, fetch_status};
 use conclave_kms::access::BuiltInRole;
+use conclave_kms::calendar::OwnCertificate;
 use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, QuotaUse, StatusRequest, StatusResponse,
 };
@@ -168,7 +169,7 @@ pub(super) async fn health(call: Call) -> CallResult<Health> {
     };
     let client_expiry = call.domain.certificate.as_ref().and_then(|certificate| {
         let tls = certificate.tls.borrow();
-        tls.as_ref().map(|tls| tls.expiry().and(tls.issuer_expiry()))
+        tls.as_ref().map(OwnCertificate::of)
     });
     let is_unproven = call.domain.id.is_some() && !is_open;
     let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };

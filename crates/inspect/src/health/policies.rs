@@ -53,8 +53,8 @@ pub async fn check_policies(client: &Client) -> PolicyCheck {
     }
     if let Some(model) = &model {
         let has_limit = model.settings.info().access_key_days() != 0;
-        for principal in model.principals.values() {
-            problems.extend(check_access_keys(principal, has_limit, model.now_ms));
+        for principal in model.principals.values().filter(|_| has_limit) {
+            problems.extend(check_access_keys(principal));
         }
         if !model.known.principals {
             gaps.push("the other principals, which need conclave:ListPrincipals".to_owned());

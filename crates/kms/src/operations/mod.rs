@@ -9,11 +9,12 @@
 //! operation touches.
 
 mod access;
-mod accounts;
+pub(crate) mod accounts;
 pub(crate) mod admin;
 mod aliases;
 pub(crate) mod certificates;
 mod encryption;
+pub(crate) mod end_dates;
 pub(crate) mod environment;
 mod grants;
 pub(crate) mod identity;
@@ -38,4 +39,5 @@ pub(crate) mod stored_keys;
 mod table;
 mod tags;
 mod unsupported;
+mod unused_certificate;
 pub(crate) mod xks;

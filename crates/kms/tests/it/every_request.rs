@@ -47,7 +47,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     }
     add![
         v1::SetPrincipalRolesRequest { name: "aud".to_owned(), roles: roles.clone() },
-        v1::CreatePrincipalRequest { name: "new".to_owned(), roles, tags: [].into() },
+        v1::CreatePrincipalRequest { name: "new".to_owned(), roles, ..Default::default() },
         v1::DeletePrincipalRequest { name: "aud".to_owned() },
         v1::ListPrincipalsRequest::default(),
         v1::GetCallerIdentityRequest {},

@@ -5,6 +5,7 @@
 mod account_admin;
 mod annotations;
 mod authorization;
+mod calendar;
 mod certificates;
 mod common;
 mod credentials;

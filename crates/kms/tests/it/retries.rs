@@ -127,7 +127,7 @@ fn retried_principals() {
     let message = v1::CreatePrincipalRequest {
         name: "new".to_owned(),
         roles: vec!["auditor".to_owned()],
-        tags: [].into(),
+        ..Default::default()
     };
     let requests: [Request; 2] = [
         message.try_into().unwrap(),

@@ -84,7 +84,7 @@ pub enum MaterialError {
     )]
     RegionChanged { found: Box<Identity>, wanted: Box<Identity> },
     /// The certificate has expired.
-    #[error("the certificate of {identity} expired on {day}; {}", reissue_hint(identity))]
+    #[error("the certificate of {identity} expired on {day}; {}", expiry_hint(identity))]
     Expired { identity: Box<Identity>, day: String },
     /// The certificate is not valid yet, or the local clock is behind.
     #[error(
@@ -133,4 +133,18 @@ fn reissue_hint(identity: &Identity) -> String {
     let (kind, name) = (identity.kind(), identity.name());
     let region = identity.region().map(|region| format!(" --region {region}")).unwrap_or_default();
     format!("issue a new one with `conclave pki issue {kind} {name}{region}`")
+}
+
+/// The files do not tell who the client is, nor what the cluster's terms allow.
+fn expiry_hint(identity: &Identity) -> String {
+    let name = identity.name();
+    match identity.kind() {
+        IdentityKind::Node => reissue_hint(identity),
+        IdentityKind::Client => format!(
+            "ask an operator, whose `conclave doctor` names the way back. Usually that is a token \
+             from `conclave certificate token {name} --replace`, with --person for a marked person. \
+             Otherwise the share holders approve `conclave pki issue client {name}`; the offline CA \
+             is the last resort"
+        ),
+    }
 }

@@ -27,9 +27,9 @@ pub(crate) use self::parse::read_certificates;
 use self::parse::{certificates, certified_key, own_identity, private_key};
 use crate::{
     dates::{day, unix_secs},
-    expiry::Expiry,
+    expiry::{CaRole, Expiry, Lifetime},
     files::{self, FileError},
-    identity::{Identity, IdentityKind},
+    identity::{Identity, IdentityKind, is_issuing_ca},
     path::{ChainError, Flaw, Trust, Usage, mask_certificate, secs},
 };
 
@@ -143,7 +143,8 @@ impl fmt::Debug for TlsPem {
 #[derive(Clone)]
 pub struct TlsMaterial {
     identity: Identity,
-    expiry: Expiry,
+    lifetime: Lifetime,
+    issuers: Vec<(CaRole, Lifetime)>,
     issuer_expiry: Expiry,
     /// The flaws of all certificates in the certificate file, even of those that no path needs.
     flaws: Vec<Flaw>,
@@ -201,13 +202,17 @@ impl TlsMaterial {
             false => check_chain(&identity, &chain, &trust_cas(&cas, &[])?, now).err(),
         };
         // The issuing CA backdates, which would make every short certificate look overdue.
-        let expiry = match identity.is_from_issuing_ca() {
-            true => Expiry::new(crate::issuing::issue_time(&identity), identity.not_after()),
-            false => expiry_of(&chain[0])?,
+        let lifetime = match identity.is_from_issuing_ca() {
+            true => {
+                Lifetime { start: crate::issuing::issue_time(&identity), end: identity.not_after() }
+            }
+            false => lifetime_of(&chain[0])?,
         };
-        let issuer_expiry = issuer_expiry(&identity, &chain, &cas, &flaws, now)?;
+        let issuers = find_issuers(&identity, &chain, &cas, &flaws, now)?;
+        let issuer_expiry =
+            first_expiry(&issuers).ok_or(MaterialError::Certificates(TlsFileKind::Ca))?;
         let own = Arc::new(certified_key(chain, key)?);
-        Ok(Self { identity, expiry, issuer_expiry, flaws, strict_error, trust, own })
+        Ok(Self { identity, lifetime, issuers, issuer_expiry, flaws, strict_error, trust, own })
     }
 
     /// A warning, if the certificate file has a flaw: a violation of RFC 5280 that earlier releases
@@ -239,7 +244,22 @@ impl TlsMaterial {
 
     /// The expiry of the local certificate.
     pub fn expiry(&self) -> Expiry {
-        self.expiry
+        self.lifetime.expiry()
+    }
+
+    /// The lifetime of the local certificate.
+    pub fn lifetime(&self) -> Lifetime {
+        self.lifetime
+    }
+
+    /// The CAs behind [`TlsMaterial::issuer_expiry`], the root first.
+    pub fn issuers(&self) -> &[(CaRole, Lifetime)] {
+        &self.issuers
+    }
+
+    /// The lifetime of the local certificate, or of an issuer that ends earlier.
+    pub fn first_to_end(&self) -> Lifetime {
+        self.issuers.iter().fold(self.lifetime, |first, (_, issuer)| first.first_to_end(*issuer))
     }
 
     /// The first expiry among the CA and the intermediates that the local certificate needs. If
@@ -329,7 +349,7 @@ impl fmt::Debug for TlsMaterial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsMaterial")
             .field("identity", &self.identity)
-            .field("not_after", &day(self.expiry.not_after))
+            .field("not_after", &day(self.lifetime.end))
             .field("ca_not_after", &day(self.issuer_expiry.not_after))
             .finish_non_exhaustive()
     }
@@ -371,42 +391,52 @@ fn unix_time(now: SystemTime) -> Option<UnixTime> {
     Some(UnixTime::since_unix_epoch(Duration::from_secs(secs)))
 }
 
-fn expiry_of(certificate: &CertificateDer<'_>) -> Result<Expiry, MaterialError> {
+fn lifetime_of(certificate: &CertificateDer<'_>) -> Result<Lifetime, MaterialError> {
     let parsed = crate::identity::parse(certificate)?;
     let validity = parsed.validity();
-    Ok(Expiry::new(validity.not_before.timestamp(), validity.not_after.timestamp()))
+    Ok(Lifetime { start: validity.not_before.timestamp(), end: validity.not_after.timestamp() })
+}
+
+fn first_expiry(issuers: &[(CaRole, Lifetime)]) -> Option<Expiry> {
+    issuers.iter().map(|(_, lifetime)| lifetime.expiry()).reduce(Expiry::and)
 }
 
 /// See [`TlsMaterial::issuer_expiry`]. webpki stops at the first valid path. So this function
 /// leaves out each intermediate, the earliest expiry first, and keeps those that the path needs.
-fn issuer_expiry(
+fn find_issuers(
     identity: &Identity,
     chain: &[CertificateDer<'static>],
     cas: &[CertificateDer<'static>],
     tolerated: &[Flaw],
     now: UnixTime,
-) -> Result<Expiry, MaterialError> {
+) -> Result<Vec<(CaRole, Lifetime)>, MaterialError> {
     let mut sorted = chain.to_vec();
-    sorted[1..].sort_by_cached_key(|intermediate| expiry_of(intermediate).ok());
-    let mut latest = None;
+    sorted[1..].sort_by_cached_key(|it| lifetime_of(it).ok().map(Lifetime::expiry));
+    let mut latest = Vec::new();
     for ca in cas {
         let root = trust_cas(std::slice::from_ref(ca), tolerated)?;
         let verifies = |path: &[_]| check_chain(identity, path, &root, now).is_ok();
         if !verifies(&sorted) {
             continue;
         }
-        let (mut path, mut next, mut expiry) = (sorted.clone(), 1, expiry_of(ca)?);
+        let mut issuers = vec![(CaRole::Root, lifetime_of(ca)?)];
+        let mut path = sorted.clone();
+        let mut next = 1;
         while next < path.len() {
             let intermediate = path.remove(next);
             if !verifies(&path) {
-                expiry = expiry.and(expiry_of(&intermediate)?);
+                let is_issuing = is_issuing_ca(crate::identity::parse(&intermediate)?.subject());
+                let role = if is_issuing { CaRole::Issuing } else { CaRole::Intermediate };
+                issuers.push((role, lifetime_of(&intermediate)?));
                 path.insert(next, intermediate);
                 next += 1;
             }
         }
-        latest = latest.max(Some(expiry));
+        if first_expiry(&issuers) > first_expiry(&latest) {
+            latest = issuers;
+        }
     }
-    latest.ok_or(MaterialError::Certificates(TlsFileKind::Ca))
+    Ok(latest)
 }
 
 /// Verifies the local chain. Clients and nodes both dial, so every certificate must be valid for a

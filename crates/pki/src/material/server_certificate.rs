@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::sign::SingleCertAndKey;
 
-use super::{MaterialError, certified_key, expiry_of, private_key, read_certificates};
-use crate::expiry::Expiry;
+use super::{MaterialError, certified_key, lifetime_of, private_key, read_certificates};
+use crate::expiry::{Expiry, Lifetime};
 use crate::files;
 use crate::provider::provider;
 
@@ -18,6 +18,8 @@ pub struct ServerCertificate {
     pub config: Arc<ServerConfig>,
     /// The first expiry in the chain.
     pub expiry: Expiry,
+    /// Of the certificate in the chain that ends first.
+    pub lifetime: Lifetime,
 }
 
 impl ServerCertificate {
@@ -28,9 +30,12 @@ impl ServerCertificate {
     pub fn load(cert: &Path, key: &Path) -> Result<Self, MaterialError> {
         let chain = read_certificates(cert)?;
         let key = private_key(&files::read_private(key)?)?;
-        let mut expiry = expiry_of(&chain[0])?;
+        let mut lifetime = lifetime_of(&chain[0])?;
+        let mut expiry = lifetime.expiry();
         for issuer in &chain[1..] {
-            expiry = expiry.and(expiry_of(issuer)?);
+            let of_issuer = lifetime_of(issuer)?;
+            lifetime = lifetime.first_to_end(of_issuer);
+            expiry = expiry.and(of_issuer.expiry());
         }
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -38,6 +43,6 @@ impl ServerCertificate {
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified_key(chain, key)?)));
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(Self { config: Arc::new(config), expiry })
+        Ok(Self { config: Arc::new(config), expiry, lifetime })
     }
 }

@@ -1,15 +1,22 @@
 //! The upkeep of the inventory. Every node commits the uses that no transaction has recorded. The
-//! leader also warns of client certificates near their end, and deletes old entries.
+//! leader also warns of client certificates near their end, counts the due rows of the calendar, and
+//! deletes old entries.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use conclave_api::error::RequestError;
-use conclave_kms::certificates::{find_expiring_certificates, read_certificates};
-use conclave_kms::{Caller, Request};
+use conclave_api::error::{RequestError, internal};
+use conclave_kms::calendar::{Facts, Records, RowKind, list_ends};
+use conclave_kms::certificates::{find_expiring_certificates, read_certificates, read_issuing_ca};
+use conclave_kms::end_dates::{
+    describe_issuers, read_accounts, read_approvers, read_expiring_keys, read_principals,
+};
+use conclave_kms::{Caller, DecideError, Request, RequestContext};
 use conclave_pki::Identity;
-use conclave_proto::{CertificateState, Feature};
+use conclave_proto::Feature;
+use conclave_proto::v1::CertificateInfo;
 use tracing::warn;
 
 use crate::execute::decide::look_up_now;
@@ -41,6 +48,7 @@ pub(crate) async fn keep_inventory(node: Arc<Node>) {
         let leads = |it: &Arc<HostedDomain>| it.replica.status().leader == Some(it.raft_id().0);
         let Some(hosted) = hosted.filter(leads) else {
             log.set_expiring(None);
+            log.due_rows.lock().clear();
             node.findings.clear(FindingKind::CertificatesExpiring, "");
             node.findings.clear(FindingKind::JobFailing, SCAN_JOB);
             node.findings.clear(FindingKind::JobFailing, PRUNE_JOB);
@@ -108,17 +116,29 @@ async fn record_uses(node: &Node, hosted: &HostedDomain) -> Result<(), RequestEr
     Ok(())
 }
 
-async fn scan(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {
-    let (mut inventory, mut after) = (Vec::new(), None);
+type PageReader<T, M> =
+    fn(&mut RequestContext<'_>, Option<&M>) -> Result<(Vec<T>, Option<M>), DecideError>;
+
+/// Repeats `read_page` with the marker that it has returned, until there is none.
+async fn read_pages<T, M>(
+    hosted: &HostedDomain,
+    read_page: PageReader<T, M>,
+) -> Result<Vec<T>, RequestError> {
+    let mut items = Vec::new();
+    let mut after = None;
     loop {
-        let (page, next) = look_up_now(hosted, |ctx| read_certificates(ctx, after.as_ref()))?;
-        inventory.extend(page.into_iter().filter(|it| it.is_in(CertificateState::Valid)));
+        let (page, next) = look_up_now(hosted, |ctx| read_page(ctx, after.as_ref()))?;
+        items.extend(page);
         after = next;
         if after.is_none() {
-            break;
+            return Ok(items);
         }
         tokio::time::sleep(PAGE_PAUSE).await;
     }
+}
+
+async fn scan(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {
+    let inventory = read_pages(hosted, read_certificates).await?;
     let now_ms = hosted.replica.now_ms().unwrap_or_else(|| hosted.replica.own_clock_ms());
     let expiring = find_expiring_certificates(&inventory, now_ms);
     // Every client can read a finding, so the text names no principal.
@@ -129,7 +149,40 @@ async fn scan(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {
     });
     node.findings.set(FindingKind::CertificatesExpiring, "", detail);
     node.certificate_log.set_expiring(Some(expiring.len()));
+    let due_rows = count_due_rows(hosted, inventory, now_ms).await?;
+    *node.certificate_log.due_rows.lock() = due_rows;
     Ok(())
+}
+
+/// By the id of each account. Each node counts the issuing CA by itself.
+async fn count_due_rows(
+    hosted: &HostedDomain,
+    inventory: Vec<CertificateInfo>,
+    now_ms: u64,
+) -> Result<BTreeMap<String, usize>, RequestError> {
+    let principals = read_pages(hosted, read_principals).await?;
+    let keys = read_pages(hosted, read_expiring_keys).await?;
+    let accounts = read_pages(hosted, read_accounts).await?;
+    let first = look_up_now(hosted, |ctx| Ok(ctx.domain.account.clone()))?;
+    let mut counts = BTreeMap::from_iter(accounts.iter().map(|account| (account.id.clone(), 0)));
+    let records = Records {
+        ca: Some(look_up_now(hosted, read_issuing_ca)?),
+        issuers: look_up_now(hosted, describe_issuers)?,
+        approvers: look_up_now(hosted, read_approvers)?,
+        inventory: Some(inventory),
+        has_all_accounts: true,
+        principals,
+        accounts,
+        keys,
+    };
+    let list = move || list_ends(&Facts { now_ms, records, ..Facts::default() });
+    let rows = tokio::task::spawn_blocking(list).await;
+    let rows = rows.map_err(|_| internal("the calendar cannot be listed"))?;
+    for row in rows.into_iter().filter(|row| row.is_due(now_ms) && row.kind != RowKind::IssuingCa) {
+        let account = if row.account.is_empty() { first.clone() } else { row.account };
+        *counts.entry(account).or_default() += 1;
+    }
+    Ok(counts)
 }
 
 async fn prune(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {

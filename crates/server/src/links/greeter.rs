@@ -87,7 +87,10 @@ pub(super) async fn keep_greeting(
 async fn say_hello(node: &Node, hosted: &HostedDomain, link: &LinkInfo) -> Result<(), DialError> {
     let slot = node.links.slot(&link.name);
     let tls = load_tls(node, &link.name).await.inspect_err(|_| slot.set_connection(None))?;
-    slot.update_health(|health| health.renew_after = tls.as_ref().map(LinkTls::renew_after));
+    slot.update_health(|health| {
+        health.renew_after = tls.as_ref().map(LinkTls::renew_after);
+        health.lifetime = tls.as_ref().map(|tls| tls.material.first_to_end());
+    });
     let Connected { connection, is_new } = connect(node, hosted, link, tls.as_ref()).await?;
     if is_new || greet(node, hosted, &connection).await.is_ok() {
         return Ok(());

@@ -16,6 +16,7 @@ use crate::execute::accounts::list_quotas;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::OrOmit;
 use crate::monitoring::audit_metrics::register_audit;
+use crate::monitoring::calendar::register_calendar;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::monitoring::issuers::register_issuers;
 use crate::monitoring::links::register_links;
@@ -95,6 +96,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
         register_links(&mut registry, node);
         register_issuers(&mut registry, &hosted);
         register_quotas(&mut registry, &list_quotas(node, None));
+        register_calendar(&mut registry, node, &hosted);
         register_domain_keys(&mut registry, &hosted);
         register_audit(&mut registry, node, &hosted);
     }

@@ -1,6 +1,7 @@
 //! Health checks and Prometheus metrics.
 
 mod audit_metrics;
+mod calendar;
 mod families;
 mod issuers;
 mod links;

@@ -1,11 +1,11 @@
-//! The uses of certificates outside transactions, until a loop commits them. A caller can cause
-//! uses at will, so the table has a limit.
+//! What a node keeps in memory about certificates: their ends, and their uses outside transactions
+//! until a loop commits them. A caller can cause uses at will, so that table has a limit.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use conclave_pki::Identity;
+use conclave_pki::{Identity, Lifetime};
 use parking_lot::{Mutex, MutexGuard};
 
 /// A further certificate waits for its next use.
@@ -20,6 +20,12 @@ pub(crate) struct CertificateLog {
     pub(crate) wants_scan: AtomicBool,
     /// The client certificates in use and near their end. Only the leader counts.
     expiring: Mutex<Option<usize>>,
+    /// The calendar's due rows that come from records, by the id of each account. Only the leader counts.
+    pub(crate) due_rows: Mutex<BTreeMap<String, usize>>,
+    /// The certificate under `[tls]`, as last seen.
+    pub(crate) configured: Mutex<Option<Identity>>,
+    /// Of the certificate of the XKS listener.
+    pub(crate) xks_lifetime: Mutex<Option<Lifetime>>,
 }
 
 impl CertificateLog {

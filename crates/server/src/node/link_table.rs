@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use conclave_client::Endpoint;
 use conclave_kms::KeyId;
 use conclave_kms::links::LinkPeer;
+use conclave_pki::Lifetime;
 use conclave_proto::link::Sender;
 use conclave_proto::link::links_client::LinksClient;
 use conclave_proto::v1::FindingKind;
@@ -48,6 +49,8 @@ pub(crate) struct LinkHealth {
     pub(crate) oldest_change: Duration,
     /// The Unix time in seconds at which the certificate in the link's TLS files is due for renewal.
     pub(crate) renew_after: Option<i64>,
+    /// Of the certificate in these files that ends first.
+    pub(crate) lifetime: Option<Lifetime>,
 }
 
 /// The state of one link on this node.

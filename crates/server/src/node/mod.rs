@@ -20,6 +20,7 @@ mod cause_log;
 pub(crate) mod certificate_log;
 pub(crate) mod counters;
 pub(crate) mod domain_host;
+mod end_dates;
 pub(crate) mod gate;
 pub(crate) mod join_token;
 mod last_failure;

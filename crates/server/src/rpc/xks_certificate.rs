@@ -46,6 +46,8 @@ async fn follow_files((node, active): (Arc<Node>, watch::Sender<Option<ServerCer
                 refusal.map(|it| it.to_string()),
             );
         }
+        let lifetime = active.borrow().as_ref().map(|certificate| certificate.lifetime);
+        *node.certificate_log.xks_lifetime.lock() = lifetime;
         let problem = match &*active.borrow() {
             Some(certificate) => describe_expiry(certificate),
             None => Some(NO_CERTIFICATE.to_owned()),

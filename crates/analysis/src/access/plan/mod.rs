@@ -220,6 +220,7 @@ impl Plan {
                 name: name.to_owned(),
                 roles,
                 tags,
+                ..Default::default()
             });
             self.push_principal(name, call, "", &new.concat())?;
             self.model.principals.insert(name.to_owned(), principal);

@@ -83,7 +83,12 @@ impl Team {
     fn create_principal(self, domain: &TestDomain, name: &str, roles: &[&str]) {
         let roles = roles.iter().map(|role| (*role).to_owned()).collect();
         let tags = [("team".into(), name.into())].into();
-        let request = v1::CreatePrincipalRequest { name: self.principal(name), roles, tags };
+        let request = v1::CreatePrincipalRequest {
+            name: self.principal(name),
+            roles,
+            tags,
+            ..Default::default()
+        };
         must(domain, &self.admin(), request);
     }
 

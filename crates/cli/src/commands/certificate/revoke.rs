@@ -85,7 +85,8 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     let reply = app.wait("revoking", client.revoke_certificate(request)).await?;
     let revoked = &reply.value;
     if owner == own.name() && revoked.revoked_serials.iter().any(|serial| serial == own.serial()) {
-        let text = "your own certificate is revoked; get a new one with `conclave pki issue`";
+        let text = "your own certificate is revoked; ask a colleague for `conclave certificate token \
+            NAME --replace`, or else the share holders or the offline CA for `conclave pki issue client`";
         warnings.push(text.to_owned());
     }
     if kind == "client" && !is_own {

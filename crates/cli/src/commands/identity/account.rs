@@ -192,6 +192,7 @@ async fn create(app: &App, args: CreateArgs) -> Result<(), CliError> {
         operators: operators.clone(),
         keys_max: args.keys_max,
         operator_keys_sha256: tokens.iter().map(|(_, it)| it.person_key_sha256.clone()).collect(),
+        ..Default::default()
     };
     let reply = app.wait("creating the account", app.client()?.create_account(request)).await?;
     let account =

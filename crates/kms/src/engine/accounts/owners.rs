@@ -120,7 +120,16 @@ impl TxnBuilder<'_> {
 
     /// Writes a record that belongs to the caller's account.
     pub(crate) fn put_in_own_account(&mut self, record: RecordId, message: &impl Message) {
-        let account = self.account();
+        self.put_in_account(self.account(), record, message);
+    }
+
+    /// Writes a record that belongs to `account`, which this transaction may create.
+    pub(crate) fn put_in_account(
+        &mut self,
+        account: Account,
+        record: RecordId,
+        message: &impl Message,
+    ) {
         self.put_under(account.further().map(|_| account.parent()), record, message);
     }
 

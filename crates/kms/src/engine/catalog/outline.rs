@@ -28,6 +28,8 @@ pub(crate) struct KeyOutline {
     pub(crate) tags: Box<[(String, String)]>,
     /// `None` for the default policy.
     pub(crate) policy: Option<Arc<SharedPolicy>>,
+    /// Whether the key's metadata has an expiry of imported material.
+    pub(crate) has_expiring_material: bool,
     spec: KeySpec,
     usage: KeyUsage,
     external: bool,
@@ -65,6 +67,7 @@ impl KeyOutline {
             aliases: aliases.into(),
             tags: tag_pairs(stored.tags.clone()).into(),
             policy,
+            has_expiring_material: stored.backing_keys.iter().any(|it| it.valid_to_ms.is_some()),
             spec: KeySpec::from_proto(stored.spec)
                 .ok_or(RecordError::Spec { found: stored.spec })?,
             usage: KeyUsage::from_proto(stored.usage)

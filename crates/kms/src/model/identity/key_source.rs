@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use super::text::{check_plain, require};
+use crate::model::certificate_family::unix_ms;
 use crate::model::refusal::identity::IdentityRefusal;
 
 /// The longest text with the CAs of a key source, in bytes.
@@ -83,7 +84,11 @@ pub(crate) fn keys_expire_ms(following: &record::Following) -> u64 {
 }
 
 pub(crate) fn following_info(following: &record::Following) -> v1::FollowingInfo {
+    let cas = inspect(&following.ca_pem).unwrap_or_default();
+    let first_to_end = cas.iter().min_by_key(|ca| ca.not_after);
     v1::FollowingInfo {
+        ca_not_before_ms: first_to_end.map_or(0, |ca| unix_ms(ca.not_before)),
+        ca_not_after_ms: first_to_end.map_or(0, |ca| unix_ms(ca.not_after)),
         url: following.url.clone(),
         ca_fingerprints: ca_fingerprints(&following.ca_pem),
         age_seconds_max: following.age_seconds_max,

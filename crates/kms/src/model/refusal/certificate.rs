@@ -5,27 +5,23 @@ use conclave_seal::approval::ApprovalError;
 
 use super::exception::Exception;
 
+/// A refusal tells nothing about the principal or the terms, so it names each way, the easiest first.
+const WAY_BACK: &str = "ask an operator for `conclave certificate token NAME --replace`, with \
+    --person for a marked person; `--machines 1` instead keeps a service's other machines. Otherwise \
+    the share holders approve `conclave pki issue`; the offline CA is the last resort";
+
 /// The reason why a certificate, or a request about certificates, is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum CertificateRefusal {
-    #[error(
-        "the certificate {serial} is revoked; get a new one with `conclave pki issue`. For a \
-         client that is no operator or approver, `conclave certificate token --replace` works too, \
-         but stops its other machines; `--machines 1` keeps them"
-    )]
+    #[error("the certificate {serial} is revoked; {WAY_BACK}")]
     Revoked { serial: String },
     #[error(
-        "this node has no record that the domain has issued the certificate {serial}; after a \
-         restore, ask an operator for `conclave certificate token NAME --replace`; for a sealed \
-         node, use the pair in KEY.previous, or a certificate from `conclave pki issue`"
+        "this node has no record that the domain has issued the certificate {serial}; for a sealed \
+         node, use the pair in KEY.previous. After a restore, {WAY_BACK}"
     )]
     Unrecorded { serial: String },
-    #[error(
-        "the certificate {serial} has expired; get a new one with `conclave pki issue`. For a \
-         client that is no operator or approver, `conclave certificate token --replace` works too, \
-         but stops its other machines; `--machines 1` keeps them"
-    )]
+    #[error("the certificate {serial} has expired; {WAY_BACK}")]
     Expired { serial: String },
     #[error(
         "the certificate of '{name}' no longer works, because the principal was removed. The name \

@@ -1,5 +1,7 @@
 //! CreateAccount: creates a further account with its first operators.
 
+use std::collections::BTreeMap;
+
 use conclave_policy::AccountId;
 use conclave_proto::record;
 
@@ -7,9 +9,10 @@ use super::common::{describe_account, describe_operators, put_operator, require_
 use crate::model::account::{ACCOUNTS_MAX, OPERATORS_MAX};
 use crate::model::principal::PrincipalName;
 use crate::model::refusal::account::AccountRefusal;
-use crate::model::refusal::bounds::truncated;
+use crate::model::refusal::bounds::{check_len, truncated};
 use crate::operations::certificates::FirstOperators;
 use crate::operations::prelude::*;
+use crate::operations::unused_certificate::UnusedCertificate;
 use crate::params::AccountName;
 
 /// With two people, an account can enrol its clients under the rule `two-person`.
@@ -25,6 +28,8 @@ pub(crate) struct CreateAccount {
     id: Option<AccountId>,
     operators: Vec<PrincipalName>,
     tokens: Option<FirstOperators>,
+    /// By the name of the operator.
+    certificates: BTreeMap<String, UnusedCertificate>,
     keys_max: u32,
 }
 
@@ -43,14 +48,27 @@ impl CreateAccount {
         if names.len() != given || !(OPERATORS_MIN..=OPERATORS_MAX).contains(&given) {
             return Err(AccountRefusal::Operators { min: OPERATORS_MIN, max: OPERATORS_MAX }.into());
         }
-        let operators =
+        let operators: Vec<_> =
             names.iter().map(|it| name.parse_principal(it)).collect::<Result<_, _>>()?;
+        check_len(
+            "operatorCertificatesPem",
+            request.operator_certificates_pem.len(),
+            0,
+            given,
+            "",
+        )?;
+        let mut certificates = BTreeMap::new();
+        for pem in &request.operator_certificates_pem {
+            let certificate = UnusedCertificate::parse(pem, &operators)?;
+            certificates.insert(certificate.name().to_owned(), certificate);
+        }
         let tokens = FirstOperators::parse(request.operators, request.operator_keys_sha256)?;
         Ok(Self {
             name,
             id,
             operators,
             tokens,
+            certificates,
             keys_max: request.keys_max.unwrap_or(KEYS_MAX_DEFAULT),
         })
     }
@@ -104,6 +122,8 @@ impl Operation for CreateAccount {
         if let Some(tokens) = &self.tokens {
             tokens.describe(audit);
         }
+        let serials = Vec::from_iter(self.certificates.values().map(UnusedCertificate::serial));
+        audit.put_non_empty("UnusedSerials", &serials.join(","));
         audit.put("KeysMax", &self.keys_max.to_string());
         if let Some(id) = self.id {
             audit.put("RequestedId", id.as_str());
@@ -136,6 +156,9 @@ impl WriteOperation for CreateAccount {
         })?;
         for operator in &self.operators {
             put_operator(txn, Account::Further(id), operator)?;
+        }
+        for certificate in self.certificates.values() {
+            certificate.record(txn, Account::Further(id))?;
         }
         if let Some(tokens) = &self.tokens {
             tokens.put_tokens(txn)?;

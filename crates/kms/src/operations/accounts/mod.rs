@@ -15,6 +15,7 @@ mod update_account;
 pub(crate) use add_account_operator::AddAccountOperator;
 pub(crate) use create_account::CreateAccount;
 pub(crate) use list_accounts::ListAccounts;
+pub use list_accounts::read_accounts;
 pub(crate) use remove_account::RemoveAccount;
 pub(crate) use suspension::{ResumeAccount, SuspendAccount};
 pub(crate) use update_account::UpdateAccount;

@@ -7,17 +7,15 @@ use conclave_input::time::DAY_MS;
 use conclave_pki::Identity;
 use conclave_pki::lineage::Lineage;
 use conclave_proto::CertificateState;
-use conclave_store::{Kind, ReadError, RecordId, View};
+use conclave_store::{ReadError, View};
 use prost::Message;
 
 use crate::engine::context::RequestContext;
 use crate::engine::request::{Request, RequestKind};
 use crate::model::certificate_family::{BACKDATED_MS, CertificateFamily, CertificateStatus};
-use crate::model::records::{entry_after_use, entry_lineage, entry_record_id};
+use crate::model::records::{entry_after_use, entry_record_id};
 use crate::operations::prelude::*;
 
-/// How long the inventory keeps a certificate after its end.
-const KEPT_MS: u64 = 30 * DAY_MS;
 /// A certificate is in use for this long after a use. The time covers monthly jobs.
 const IN_USE_MS: u64 = 35 * DAY_MS;
 /// The warning begins this long before the end, or in the last quarter of a shorter life.
@@ -26,8 +24,6 @@ const WARNING_MS: u64 = 30 * DAY_MS;
 const SIGHTING_PRECISION_MS: u64 = DAY_MS / 4;
 /// The certificates of one transaction. Each takes a guard and a write.
 const BATCH_MAX: usize = 48;
-/// The records that one call examines.
-const SCAN_MAX: usize = 500;
 
 /// The status of a certificate in `view`, for calls without a transaction. Needs no keys. The view
 /// may be stale.
@@ -128,34 +124,6 @@ impl Request {
         let operation = (!batch.is_empty()).then(|| Box::new(RecordUses(batch)));
         Ok(operation.map(|operation| Self::internal(RequestKind::Scheduled(operation))))
     }
-
-    /// Examines the next records of the inventory, and returns the request that deletes those that
-    /// have long expired, if any. Begin with `after = None`, and repeat until `after` is `None` again.
-    ///
-    /// # Errors
-    /// [`DecideError`] if the records cannot be read.
-    pub fn prune_certificates(
-        ctx: &mut RequestContext<'_>,
-        after: &mut Option<RecordId>,
-    ) -> Result<Option<Self>, DecideError> {
-        let txn = TxnBuilder::new(ctx);
-        let (page, has_more) =
-            txn.reads.unguarded_page(Kind::CertificateEntry, after.as_ref(), SCAN_MAX);
-        *after = page.last().copied().filter(|_| has_more);
-        let mut old = Vec::new();
-        for record in page {
-            let entry = txn.reads.unguarded_listed_entry(record)?;
-            if is_long_expired(entry.not_after_ms, txn.now_ms) {
-                old.push(entry_lineage(&entry));
-            }
-            if old.len() == BATCH_MAX / 2 {
-                *after = Some(record);
-                break;
-            }
-        }
-        let operation = (!old.is_empty()).then(|| Box::new(Prune(old)));
-        Ok(operation.map(|operation| Self::internal(RequestKind::Scheduled(operation))))
-    }
 }
 
 fn entry_after_sighting(
@@ -166,11 +134,6 @@ fn entry_after_sighting(
     let entry = txn.reads.unguarded_certificate_entry(entry_record_id(certificate.lineage()))?;
     let used = entry_after_use(entry.as_deref(), certificate, txn.now_ms, SIGHTING_PRECISION_MS);
     Ok(used.filter(|_| family.status(certificate) == CertificateStatus::Good))
-}
-
-/// A revocation with an unknown end stays for good.
-fn is_long_expired(not_after_ms: u64, now_ms: u64) -> bool {
-    not_after_ms != 0 && not_after_ms.saturating_add(KEPT_MS) < now_ms
 }
 
 #[derive(Debug)]
@@ -192,38 +155,6 @@ impl ReadOperation for RecordUses {
         for certificate in &self.0 {
             if let Some(entry) = entry_after_sighting(txn, certificate)? {
                 txn.put_certificate_entry(entry_record_id(certificate.lineage()), &entry)?;
-            }
-        }
-        Ok(Response::Done)
-    }
-}
-
-/// Deletes these entries, and each of their families whose members have all long expired.
-#[derive(Debug)]
-struct Prune(Vec<Lineage>);
-
-impl Operation for Prune {
-    fn action(&self) -> Action {
-        Action::PruneCertificates
-    }
-
-    fn describe(&self, audit: &mut AuditFields<'_>) {
-        audit.put("Count", &self.0.len().to_string());
-    }
-}
-
-impl ReadOperation for Prune {
-    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let (mut deleted, now_ms) = (Vec::new(), txn.now_ms);
-        for lineage in &self.0 {
-            txn.delete(entry_record_id(lineage));
-            let Some(family) = txn.reads.family(lineage)? else { continue };
-            let record = CertificateFamily::record_id(lineage);
-            let has_ended =
-                family.members().iter().all(|it| is_long_expired(it.not_after_ms, now_ms));
-            if has_ended && !deleted.contains(&record) {
-                txn.delete(record);
-                deleted.push(record);
             }
         }
         Ok(Response::Done)

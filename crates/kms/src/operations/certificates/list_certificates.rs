@@ -84,7 +84,7 @@ fn describe_page(
     page.records.iter().map(|record| describe_entry(txn, *record)).collect()
 }
 
-fn describe_entry(
+pub(super) fn describe_entry(
     txn: &mut TxnBuilder<'_>,
     record: RecordId,
 ) -> Result<v1::CertificateInfo, DecideError> {
@@ -95,6 +95,7 @@ fn describe_entry(
     let member = family.member(&entry.serial).cloned().unwrap_or_default();
     let mut cause = "";
     let is_client = entry_kind(&entry) == IdentityKind::Client;
+    let is_principal_removed = is_client && txn.reads.unguarded_has_ended(&entry.name)?;
     let mut revoked_ms = member.revoked_ms;
     if revoked_ms == 0 && is_client && entry.token.is_none() {
         let replaced_ms = txn.unguarded(|txn| txn.reads.replaced_ms(&entry.name))?;
@@ -117,9 +118,7 @@ fn describe_entry(
             cause = found;
             state
         }
-        None if is_client && txn.reads.unguarded_has_ended(&entry.name)? => {
-            CertificateState::PrincipalRemoved
-        }
+        None if is_principal_removed => CertificateState::PrincipalRemoved,
         None => CertificateState::Valid,
     };
     let token = entry.token.as_ref().map(|terms| v1::TokenInfo {
@@ -135,6 +134,7 @@ fn describe_entry(
         token,
         is_approved: family.0.is_approved,
         has_no_rights: family.0.has_no_rights,
+        is_principal_removed,
         kind: entry_kind(&entry).to_string(),
         name: entry.name,
         serial: entry.serial,

@@ -13,6 +13,7 @@ mod list_certificates;
 mod machines;
 mod nodes;
 mod people;
+mod prune;
 mod renew_certificate;
 mod revoke_certificate;
 mod successor;
@@ -33,5 +34,6 @@ pub use machines::{MACHINES_MAX, comes_from_token};
 pub use nodes::{
     CertificateWrites, issue_for_restore, record_recovered_node, revoke_node, revokes_removed_nodes,
 };
+pub use prune::PruneProgress;
 pub(crate) use renew_certificate::RenewCertificate;
 pub(crate) use revoke_certificate::RevokeCertificate;

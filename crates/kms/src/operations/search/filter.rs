@@ -19,6 +19,7 @@ pub(super) struct KeyFilter {
     alias_part: String,
     used_since_ms: Option<u64>,
     unused_since_ms: Option<u64>,
+    has_expiring_material: bool,
 }
 
 impl KeyFilter {
@@ -39,6 +40,7 @@ impl KeyFilter {
             alias_part: without_prefix(&alias_contains).to_ascii_lowercase(),
             used_since_ms: request.used_since_ms,
             unused_since_ms: request.unused_since_ms,
+            has_expiring_material: request.has_expiring_material,
         })
     }
 
@@ -55,10 +57,16 @@ impl KeyFilter {
         if let Some(time_ms) = self.unused_since_ms {
             audit.put("UnusedSinceMs", &time_ms.to_string());
         }
+        if self.has_expiring_material {
+            audit.put("HasExpiringMaterial", "true");
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.states.is_empty() && !self.reads_aliases() && self.further_details().next().is_none()
+        self.states.is_empty()
+            && !self.has_expiring_material
+            && !self.reads_aliases()
+            && self.further_details().next().is_none()
     }
 
     pub(super) fn reads_aliases(&self) -> bool {
@@ -90,6 +98,7 @@ impl KeyFilter {
             |alias: &String| without_prefix(alias).to_ascii_lowercase().contains(&self.alias_part);
         let is_used_since = |since_ms: u64| last_use_ms.is_some_and(|last_ms| last_ms >= since_ms);
         (self.states.is_empty() || self.states.contains(&key.state))
+            && (key.has_expiring_material || !self.has_expiring_material)
             && self.tags.iter().all(has_tag)
             && (!self.reads_aliases() || key.aliases.iter().any(has_part))
             && self.used_since_ms.is_none_or(is_used_since)

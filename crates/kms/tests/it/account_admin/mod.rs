@@ -55,7 +55,7 @@ pub(crate) fn add_empty_account(service: &mut Service, name: &str, id: &str) {
 }
 
 pub(crate) fn new_principal(name: &str, roles: &[&str]) -> v1::CreatePrincipalRequest {
-    v1::CreatePrincipalRequest { name: name.into(), roles: strings(roles), tags: [].into() }
+    v1::CreatePrincipalRequest { name: name.into(), roles: strings(roles), ..Default::default() }
 }
 
 pub(crate) fn delete_principal(name: &str) -> v1::DeletePrincipalRequest {

@@ -349,7 +349,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
     let create = |name: &str, role: &str| v1::CreatePrincipalRequest {
         name: name.to_owned(),
         roles: vec![role.to_owned()],
-        tags: [].into(),
+        ..Default::default()
     };
     let delete = |name: &str| v1::DeletePrincipalRequest { name: name.to_owned() };
     let result = [

@@ -70,7 +70,7 @@ impl Service {
 
     pub(crate) fn add_principal(&mut self, name: &str, roles: &[&str]) {
         let (name, roles) = (name.to_owned(), strings(roles));
-        self.must("olga", v1::CreatePrincipalRequest { name, roles, tags: [].into() });
+        self.must("olga", v1::CreatePrincipalRequest { name, roles, ..Default::default() });
     }
 
     /// Creates a role, and a principal of the same name who holds the role.

@@ -108,7 +108,7 @@ fn refusals_name_the_command_that_helps() {
     let existing = v1::CreatePrincipalRequest {
         name: "uma".to_owned(),
         roles: vec!["auditor".to_owned()],
-        tags: [].into(),
+        ..Default::default()
     };
     for (result, hint) in [
         (

@@ -102,6 +102,21 @@ fn a_certificate_that_was_given_up_for_its_successors_is_no_warning() {
     assert!(expiring(&mut service).is_empty());
 }
 
+/// One whole pass.
+pub(super) fn prune(service: &mut Service) {
+    let mut progress = None;
+    loop {
+        let (store, node) = (service.store.clone(), Caller::node("node-1"));
+        let mut ctx = service.ctx(&store, &node);
+        if let Some(request) = Request::prune_certificates(&mut ctx, &mut progress).unwrap() {
+            service.call_as_node(&request).reply.unwrap();
+        }
+        if progress.is_none() {
+            return;
+        }
+    }
+}
+
 #[test]
 fn pruning_keeps_every_revocation_that_still_matters() {
     let mut service = with_ca();
@@ -113,19 +128,10 @@ fn pruning_keeps_every_revocation_that_still_matters() {
     let request = v1::RevokeCertificateRequest { allow_unseen: true, ..revoke(&unseen) };
     service.call("olga", request).reply.unwrap();
 
-    for (days, entries, families) in [(29, 32, 2), (31, 2, 2), (396, 1, 1)] {
+    // The longest and the newest certificate of the principal stay.
+    for (days, entries, families) in [(29, 32, 2), (31, 3, 2), (396, 3, 2)] {
         service.now_ms = NOW_MS + days * DAY_MS;
-        let mut after = None;
-        loop {
-            let (store, node) = (service.store.clone(), Caller::node("node-1"));
-            let mut ctx = service.ctx(&store, &node);
-            if let Some(request) = Request::prune_certificates(&mut ctx, &mut after).unwrap() {
-                service.call_as_node(&request).reply.unwrap();
-            }
-            if after.is_none() {
-                break;
-            }
-        }
+        prune(&mut service);
         assert_eq!(service.inventory().len(), entries, "after {days} days");
         assert_eq!(service.store.list(Kind::CertificateFamily, None, 9).len(), families);
         assert!(!service.works(&unseen) && (days > 365 || !service.works(&leaked)));

@@ -1,6 +1,7 @@
 //! Revocation, the inventory, renewal and enrolment, through the engine.
 
 mod approved;
+mod calendar;
 mod enrolment;
 mod formats;
 mod inventory;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use conclave_kms::Caller;
+use conclave_kms::calendar::RowKind;
 use conclave_kms::certificates::{CertificateStatus, certificate_status};
 use conclave_pki::IdentityKind;
 use conclave_store::{Kind, View};
@@ -35,6 +36,50 @@ fn each_row_tests_the_credential_that_it_names() {
 fn each_row_is_checked_against_a_record() {
     let checked: BTreeSet<_> = Kind::ALL.into_iter().flat_map(kinds_checked_against).collect();
     assert_eq!(checked, CredentialKind::ALL.iter().collect());
+}
+
+#[test]
+fn each_credential_that_lasts_has_a_row_in_the_calendar_and_each_row_has_its_source() {
+    use RowKind::*;
+    let of_credentials =
+        CredentialKind::ALL.iter().filter_map(|kind| rows_of(*kind).ok()).flatten();
+    // What ends although it authenticates no request in the core.
+    let others = [
+        NodeRenewal,
+        NodeCertificate,
+        ConfiguredCertificate,
+        AgentListener,
+        XksListener,
+        KmsSeal,
+        KeyMaterial,
+    ];
+    let listed: BTreeSet<_> = of_credentials.chain(&others).collect();
+    assert_eq!(listed, RowKind::ALL.iter().collect());
+}
+
+/// The rows that warn of a credential's end, or the reason why it has none.
+fn rows_of(kind: CredentialKind) -> Result<&'static [RowKind], &'static str> {
+    use RowKind::*;
+    match kind {
+        CredentialKind::RootCertificate => {
+            Ok(&[Person, Client, ClientWithoutPrincipal, CaFile, IntermediateCa, RootCa])
+        }
+        CredentialKind::IssuedCertificate => {
+            Ok(&[Person, Client, ClientRenewal, AccountPeople, AccountLockedOut, IssuingCa])
+        }
+        CredentialKind::CertificateWithoutRights => Ok(&[ClientWithoutPrincipal, IssuingCa]),
+        CredentialKind::AccessKey | CredentialKind::XksAccessKey => Ok(&[AccessKey]),
+        CredentialKind::WebIdentityToken => Ok(&[IssuerCa]),
+        CredentialKind::ShareSignatures => Ok(&[ShareProof]),
+        CredentialKind::LinkedDomain => Ok(&[Link]),
+        CredentialKind::Session => Err("lasts at most 12 hours, and its holder logs in again"),
+        CredentialKind::EnrolmentToken | CredentialKind::ReplacementToken => {
+            Err("lasts at most a week, and is meant for one use")
+        }
+        CredentialKind::Approval | CredentialKind::SecondPerson => {
+            Err("lasts at most two weeks, and belongs to one request")
+        }
+    }
 }
 
 /// The credential that the decision finds in the caller.

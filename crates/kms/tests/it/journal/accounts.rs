@@ -25,8 +25,10 @@ fn create_account(service: &mut Service, id: &str) {
 
 fn add_user(service: &mut Service, operator: &str, name: &str) {
     let roles = vec!["key-administrator".to_owned(), "key-user".to_owned()];
-    service
-        .must(operator, v1::CreatePrincipalRequest { name: name.into(), roles, tags: [].into() });
+    service.must(
+        operator,
+        v1::CreatePrincipalRequest { name: name.into(), roles, ..Default::default() },
+    );
 }
 
 fn create_key(service: &mut Service) -> v1::KeyMetadata {

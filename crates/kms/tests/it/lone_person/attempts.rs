@@ -217,7 +217,11 @@ impl Attempts {
         self.add(tag("aud"));
         for name in [PERSON, SPARE] {
             let name = name.to_owned();
-            self.add(v1::CreatePrincipalRequest { name, roles: strings(&wide), tags: [].into() });
+            self.add(v1::CreatePrincipalRequest {
+                name,
+                roles: strings(&wide),
+                ..Default::default()
+            });
         }
         let widen = |role: &str| v1::UpdateRoleRequest {
             name: role.to_owned(),

@@ -102,7 +102,8 @@ impl Setup {
         sequence.progress.add_credential(person, None, None);
 
         let roles = strings(&[self.role]);
-        let create = v1::CreatePrincipalRequest { name: PERSON.to_owned(), roles, tags: [].into() };
+        let create =
+            v1::CreatePrincipalRequest { name: PERSON.to_owned(), roles, ..Default::default() };
         sequence.send(&olga, &Attempt::new(create, Meaning::Plain)).response.unwrap();
         settings.approvers = strings(self.approvers.names);
         settings.approval_threshold = self.approvers.threshold;

@@ -98,7 +98,7 @@ impl Service {
         let roles = vec![name.to_owned()];
         self.must(
             operator,
-            v1::CreatePrincipalRequest { name: name.into(), roles, tags: [].into() },
+            v1::CreatePrincipalRequest { name: name.into(), roles, ..Default::default() },
         );
     }
 

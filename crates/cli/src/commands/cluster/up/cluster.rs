@@ -21,6 +21,7 @@ use conclave_setup::up::{ClusterFacts, FIRST_ALIAS, InitProgress, MemberFacts};
 use prost::Message;
 
 use super::directory::Directory;
+use crate::commands::cluster_workspace::find_client_certificate;
 use crate::commands::operator::{approvals, shares::parse_share};
 use crate::commands::{backup, key, node, operator};
 use crate::{app::App, error::CliError, output::printable};
@@ -370,6 +371,7 @@ impl Cluster<'_> {
         let request = v1::CreatePrincipalRequest {
             name: name.to_owned(),
             roles: roles.collect(),
+            certificate_pem: find_client_certificate(&self.directory.pki, name).unwrap_or_default(),
             ..Default::default()
         };
         self.directory.begin_client(name)?;

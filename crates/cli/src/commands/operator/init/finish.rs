@@ -14,7 +14,7 @@ use conclave_seal::operator_share::OperatorShare;
 use conclave_setup::{BackupLayout, backup_layout};
 
 use super::unfinished::ISSUING_CA_FILE;
-use crate::commands::cluster_workspace::{LoadedIssuer, Workspace};
+use crate::commands::cluster_workspace::{LoadedIssuer, Workspace, find_client_certificate};
 use crate::commands::operator::approvals::{Hours, sign};
 use crate::commands::pki::ca_terms::{
     describe_enrolment, describe_lifetimes, read_chain, to_request,
@@ -39,12 +39,12 @@ impl NewCluster<'_> {
         issuers: Vec<LoadedIssuer>,
     ) -> Result<(), CliError> {
         let description = &self.workspace.description;
-        self.create_principals().await?;
+        self.create_principals(pki).await?;
         if backup_layout(description) == BackupLayout::SharedBucket {
             self.start_journal().await;
         }
         if !description.terms.accounts.is_empty() {
-            self.create_accounts().await?;
+            self.create_accounts(pki).await?;
         }
         if let Some(terms) = &description.terms.issuing_ca {
             self.enable_ca(pki, terms.clone()).await?;
@@ -60,7 +60,7 @@ impl NewCluster<'_> {
         Ok(())
     }
 
-    async fn create_principals(&self) -> Result<(), CliError> {
+    async fn create_principals(&self, pki: &Path) -> Result<(), CliError> {
         let present = fetch_principals(&self.client).await?;
         for described in &self.workspace.description.clients {
             let name = described.name.to_string();
@@ -69,9 +69,10 @@ impl NewCluster<'_> {
             }
             let roles: Vec<_> = described.roles.iter().map(|role| role.name().to_owned()).collect();
             let note = format!("Created the principal {name}: {}", roles.join(", "));
-            self.client
-                .create_principal(v1::CreatePrincipalRequest { name, roles, ..Default::default() })
-                .await?;
+            let certificate_pem = find_client_certificate(pki, &name).unwrap_or_default();
+            let request =
+                v1::CreatePrincipalRequest { name, roles, certificate_pem, ..Default::default() };
+            self.client.create_principal(request).await?;
             self.tell(&note);
         }
         Ok(())
@@ -91,11 +92,15 @@ impl NewCluster<'_> {
         }
     }
 
-    async fn create_accounts(&self) -> Result<(), CliError> {
+    async fn create_accounts(&self, pki: &Path) -> Result<(), CliError> {
         let present = all_pages(&self.client, v1::ListAccountsRequest::default()).await?.items;
         for request in &self.workspace.description.terms.accounts {
             if present.iter().all(|account| account.name != request.name) {
-                let reply = self.client.create_account(request.clone()).await;
+                let mut with_certificates = request.clone();
+                let found =
+                    request.operators.iter().filter_map(|it| find_client_certificate(pki, it));
+                with_certificates.operator_certificates_pem = found.collect();
+                let reply = self.client.create_account(with_certificates).await;
                 let created = reply
                     .map_err(|error| {
                         self.workspace.refuse(format!("accounts.{}: {error}", request.name))

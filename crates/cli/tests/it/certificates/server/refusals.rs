@@ -211,15 +211,16 @@ fn a_scraper_near_its_end_is_listed_and_reported_until_it_is_replaced() {
         assert!(list.contains(identity(&certificate).serial()), "{list}");
     };
     let wait_reported = |count: u64| {
-        wait_for("the finding", LONG, || {
+        wait_for("the problem", LONG, || {
             let doctor = cluster.command("doctor", &[]).output().unwrap().stdout;
             let is_reported = String::from_utf8(doctor).unwrap().contains("certificates-expiring");
             (is_reported == (count > 0)).then_some(())
         });
-        assert_eq!(
-            Metrics::of(&cluster, "n1").value("conclave_client_expiring_certificates"),
-            count
-        );
+        wait_for("the leader's scan", LONG, || {
+            let counted =
+                Metrics::of(&cluster, "n1").value("conclave_client_expiring_certificates");
+            (counted == count).then_some(())
+        });
     };
     scrape_until(SystemTime::now() + HOUR);
     wait_reported(1);

@@ -125,6 +125,26 @@ fn only_a_long_wait_for_the_key_journal_and_a_separate_repository_raise_an_alert
 }
 
 #[test]
+fn a_due_row_raises_an_alert_for_its_account_unless_the_node_lacks_a_quorum() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
+    let cases = [("1x10", "1x10", true), ("0x10", "1x10", false), ("1x10", "0x10", false)];
+    let tests = cases.map(|(rows, quorum, fires)| {
+        let input = [
+            json!({ "series": "conclave_calendar_due_rows{job=\"eu\",instance=\"n1\",account=\"1\"}", "values": rows }),
+            json!({ "series": "conclave_quorum_bool{job=\"eu\",instance=\"n1\"}", "values": quorum }),
+        ];
+        let firing = fires.then(|| json!({ "labels": "{account=\"1\"}", "value": 1 }));
+        let expr = "count by (account) (ALERTS{alertstate=\"firing\", alertname=\"ConclaveCalendarDue\"})";
+        let test = json!({ "expr": expr, "eval_time": "10m", "exp_samples": firing.as_slice() });
+        json!({ "interval": "1m", "input_series": input, "promql_expr_test": [test] })
+    });
+    let rules = document("monitoring/alerts.yml");
+    promtool(["test", "rules"], &json!({ "rule_files": [rules], "tests": tests })).unwrap();
+}
+
+#[test]
 fn a_node_that_is_many_entries_or_many_minutes_behind_raises_an_alert() {
     if !has_programs(&["promtool"]) {
         return;

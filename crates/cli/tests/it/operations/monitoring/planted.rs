@@ -13,6 +13,7 @@ use crate::harness::{Cluster, LONG, run, status_by, wait_for};
 
 /// `CKR_DEVICE_ERROR`.
 const DEVICE_ERROR: u64 = 0x30;
+const CALENDAR_DUE: &str = r#"CalendarDue account="000000000000""#;
 
 fn configure(cluster: &Cluster, id: &str, section: &str) {
     let config = &cluster.node(id).config;
@@ -35,6 +36,8 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     configure(&cluster, "n2", "[restart_readiness]\ncheck_share_every = \"2s\"");
     configure(&cluster, "n1", "[backup]\nto = \"backups\"\nevery = \"10s\"");
     let clocks = restart_with_fake_clocks(&mut cluster);
+    // Its first certificate ends in a month, and the cluster has yet to see the new one.
+    run(cluster.cli_as("operator").arg("whoami"));
     let mut observer = Observer::new(&cluster);
     let ways = |observer: &Observer, cluster: &Cluster| {
         observer.wait_exactly(cluster).1["restart_readiness"]["ways"].clone()
@@ -53,6 +56,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     observer.prove(&cluster, &[1, 2, 3]);
     observer.remove("share-not-proved", "ShareNotProved").remove("too-few", "TooFew");
     expect_unproved(&mut observer, 5);
+    observer.add("", CALENDAR_DUE);
     assert_eq!(ways(&observer, &cluster), json!(["hsm", "operators", "backup"]));
 
     // The token of n3 vanishes, long before the next regular check. The HSM of n2 stays connected,
@@ -84,6 +88,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     travel_with_failing_hsm(&mut observer, &mut cluster, 160);
     observer.prove(&cluster, &[1, 2]);
     expect_unproved(&mut observer, 4);
+    observer.add("share-proof-expiry operator share 3", "");
     for share in 1..=3 {
         observer
             .add("single-loss", &format!("SingleLossFromLockout loss=\"operator share {share}\""));
@@ -93,7 +98,7 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     // k - 1 people are left, and the cluster still serves.
     travel_with_failing_hsm(&mut observer, &mut cluster, 200);
     observer.prove(&cluster, &[1]);
-    expect_unproved(&mut observer, 3);
+    expect_unproved(observer.remove("share-proof-expiry", ""), 3);
     observer.remove("single-loss", "SingleLoss").add("no-way-to-reopen", "NoWayToReopen");
     assert_eq!(observer.wait_exactly(&cluster).0, 1);
     let status = String::from_utf8(run(observer.cli(&cluster).arg("status"))).unwrap();
@@ -172,7 +177,9 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     // Four days pass. The next commit moves the cluster time.
     observer.travel(&mut cluster, &clocks, 4);
     observer.prove(&cluster, &[1]);
-    observer.add("certificate-expiry n2", r#"CertificateExpiring instance="n2""#);
+    observer
+        .add("certificate-expiry n2", r#"CertificateExpiring instance="n2""#)
+        .add("", CALENDAR_DUE);
     observer.add("backup-old", "BackupOld").wait_exactly(&cluster);
 
     clocks[2].shift(4 * 86_400 + 120).unwrap();
@@ -199,7 +206,7 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     assert_eq!((code, problems(&report)), (6, ["no-quorum".to_owned()].into()));
     cluster.launch("n1", &clocks[0].env());
     observer.remove("certificate-expiry", "CertificateExpiring").remove("", "NoSpareVoter");
-    observer.remove("", "BackupOld");
+    observer.remove("", "BackupOld").remove("", "CalendarDue");
     observer.add("no-quorum", "NoQuorum").add("report-unproven", "");
     observer.add("node-down n2", r#"NodeDown instance="n2""#);
     observer.add("node-sealed n1", r#"NodeSealed instance="n1""#);

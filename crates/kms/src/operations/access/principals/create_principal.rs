@@ -7,6 +7,7 @@ use super::common::{check_roles_exist, parse_principal_tags};
 use crate::model::principal::{PrincipalName, Roles};
 use crate::model::records::stored_tags;
 use crate::operations::prelude::*;
+use crate::operations::unused_certificate::UnusedCertificate;
 use crate::params::Tags;
 
 #[derive(Debug)]
@@ -14,14 +15,21 @@ pub(crate) struct CreatePrincipal {
     name: PrincipalName,
     roles: Roles,
     tags: Tags,
+    certificate: Option<UnusedCertificate>,
 }
 
 impl CreatePrincipal {
     pub(crate) fn parse(request: v1::CreatePrincipalRequest) -> Result<Self, Refusal> {
+        let name = PrincipalName::parse(&request.name)?;
+        let certificate = match request.certificate_pem.as_str() {
+            "" => None,
+            pem => Some(UnusedCertificate::parse(pem, std::slice::from_ref(&name))?),
+        };
         Ok(Self {
-            name: PrincipalName::parse(&request.name)?,
+            name,
             roles: Roles::parse(&request.roles)?,
             tags: parse_principal_tags(request.tags)?,
+            certificate,
         })
     }
 }
@@ -41,6 +49,9 @@ impl Operation for CreatePrincipal {
             );
         }
         audit.put(ROLES, &self.roles.names().join(","));
+        if let Some(certificate) = &self.certificate {
+            audit.put("UnusedSerial", certificate.serial());
+        }
     }
 }
 
@@ -67,6 +78,10 @@ impl WriteOperation for CreatePrincipal {
             ..Default::default()
         };
         txn.put_new_principal(txn.account(), stored)?;
+        if let Some(certificate) = &self.certificate {
+            let account = txn.account();
+            certificate.record(txn, account)?;
+        }
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 

@@ -197,7 +197,8 @@ fn kms_requests() -> Vec<Vec<u8>> {
     let deletion =
         v1::ScheduleKeyDeletionRequest { key_id: arn.to_owned(), pending_window_in_days: Some(7) };
     let random = v1::GenerateRandomRequest { number_of_bytes: Some(32), ..Default::default() };
-    let principal = v1::CreatePrincipalRequest { name: "bob".to_owned(), roles, tags: [].into() };
+    let principal =
+        v1::CreatePrincipalRequest { name: "bob".to_owned(), roles, ..Default::default() };
     vec![
         kms_input("PutKeyPolicy", &policy),
         kms_input("CreateGrant", &grant),
