@@ -373,7 +373,9 @@ pub enum IssueError {
     #[error("the clock is outside 1970 to 9999; set this machine's clock")]
     Clock,
     /// No hosts or too many.
-    #[error("a node's certificate needs 1 to {HOSTS_MAX} host names or addresses, not {0}")]
+    #[error(
+        "a node's certificate needs 1 to {HOSTS_MAX} host names or addresses, not {0}; pass each with --host"
+    )]
     HostCount(usize),
     /// A host is not a DNS name or an IP address.
     #[error(

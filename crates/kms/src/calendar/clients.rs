@@ -11,6 +11,9 @@ use super::remedy::checked;
 use super::row::{Actor, NextStep, Row, RowKind, Span};
 use crate::model::access::{BuiltInRole, TokenKind};
 
+/// The flags of a token from the last person of a team.
+const AS_SUCCESSOR: &str = "--replace --successor";
+
 pub(super) fn list_clients(facts: &Facts, holdings: &Holdings<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     if facts.records.inventory.is_none() {
@@ -209,9 +212,13 @@ impl KnownClient<'_> {
             ),
             false => ("", String::new()),
         };
+        let approver = match flags {
+            AS_SUCCESSOR => "a marked operator of the first account",
+            _ => "a second person",
+        };
         let text = format!(
-            "{new_key}run `conclave certificate token {name} {flags}{fingerprint}` as an operator, have a \
-             second person approve, and repeat it. The owner runs `conclave certificate enrol --in \
+            "{new_key}run `conclave certificate token {name} {flags}{fingerprint}` as an operator, have \
+             {approver} approve, and repeat it. The owner runs `conclave certificate enrol --in \
              {name}.token --dir DIR`"
         );
         NextStep::new(Actor::TwoPeople, text)
@@ -232,7 +239,7 @@ impl KnownClient<'_> {
         if self.principal.marked {
             let may_succeed =
                 !self.account.is_empty() && is_locked_out && facts.allows(TokenKind::Successors);
-            let flags = if has_two { "--replace" } else { "--replace --successor" };
+            let flags = if has_two { "--replace" } else { AS_SUCCESSOR };
             (facts.allows(TokenKind::Replacements) && (has_two || may_succeed)).then_some(flags)
         } else if !has_two || is_operator(self.principal) {
             None

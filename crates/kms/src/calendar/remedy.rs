@@ -78,7 +78,10 @@ impl Facts {
             text += ", with --any-issuer unless the tools of the certificate's own CA renew it";
         }
         if self.records.ca.is_none() && !is_from_issuing_ca {
-            text += &format!(". Without an issuing CA, {}", issue_client(name, false).text);
+            text += &format!(
+                ". Only if the cluster has no issuing CA, {}",
+                issue_client(name, false).text
+            );
         } else if self.records.ca.is_some() && self.active_ca().is_none() {
             return issue_client(name, false);
         }

@@ -60,9 +60,16 @@ fn describe_team(facts: &Facts, holdings: &Holdings<'_>, account: &AccountInfo) 
             `conclave doctor` names who is due";
         facts.after_next_ca(span.end_ms, NextStep::new(Actor::Owner, text))
     } else if has_operator && by_marks && facts.allows(TokenKind::Successors) {
-        let text = "ask the account's last operator to run `conclave certificate token NAME --person \
-            FINGERPRINT --successor`, with --replace for a colleague if the terms allow replacements, \
-            and approve the request";
+        let absent = people.iter().find(|it| it.end_ms() < facts.now_ms);
+        let who = match absent.filter(|_| facts.allows(TokenKind::Replacements)) {
+            Some(absent) => format!("{} --replace", checked(&absent.principal.name)),
+            None => format!("{}.new-name --role operator", checked(name)),
+        };
+        let text = format!(
+            "ask the account's last operator to run `conclave certificate token {who} --successor \
+             --person FINGERPRINT`, and approve the request as a marked operator. The colleague gets \
+             the fingerprint from `conclave certificate enrol --new-key --dir DIR`"
+        );
         NextStep::new(Actor::TwoPeople, text)
     } else {
         people.retain(|it| it.end_ms() <= span.end_ms.max(facts.now_ms));

@@ -9,7 +9,7 @@ use crate::model::records::{entry_record_id, new_certificate_entry};
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
 
-/// Unverified, because an entry gives a certificate no right.
+/// Unverified, because an entry gives a certificate no right, and a revocation ignores its end.
 #[derive(Debug)]
 pub(crate) struct UnusedCertificate(Identity);
 

@@ -124,7 +124,7 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
             "Keep the file secret. To withdraw it: conclave certificate revoke {serial}"
         )?;
         let place = match args.person {
-            Some(_) => "in the directory with that key",
+            Some(_) => "on the machine that has that key in DIR",
             None if args.replace => "on the client's machine",
             None => "on the new machine",
         };

@@ -55,8 +55,8 @@ impl ChangeArgs {
         let path = path.display().to_string();
         app.show(&json!({ "saved_change": path }), |out| {
             writeln!(out, "saved {path}; nothing was changed")?;
-            writeln!(out, "k operators run `conclave operator approve --identity-change {path}`.")?;
-            writeln!(out, "Then repeat this command with --approval instead of --save-change.")
+            writeln!(out, "Each of k share holders runs `conclave operator approve --identity-change {path} > FILE`.")?;
+            writeln!(out, "Then repeat this command with an --approval FILE for each, instead of --save-change.")
         })?;
         Ok(None)
     }

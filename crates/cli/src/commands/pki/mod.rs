@@ -187,6 +187,11 @@ pub(crate) fn sign_issuing_ca(
 }
 
 fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
+    const WITHOUT_KEY: &str = "Only the offline CA signs an issuing CA; share holders cannot stand in. \
+        Pass the directory with ca.key, such as the safe, with --dir.";
+    if matches!(args.dir.join(CA_KEY).try_exists(), Ok(false)) {
+        load_ca(&args.dir).map_err(|error| CliError::Hinted(Box::new(error), WITHOUT_KEY))?;
+    }
     let certificate =
         sign_issuing_ca(&args.dir, &read_pem_text(&args.request)?, args.nodes, args.days)?;
     let summaries = describe(&certificate, &args.out)?;

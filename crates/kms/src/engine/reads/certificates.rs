@@ -101,6 +101,13 @@ impl Reads<'_> {
         Ok(Roster::read(self.view)?.map_or(0, |roster| roster.approvals_since_ms(name)))
     }
 
+    /// Whether the node is a member, or was lost and not removed.
+    pub(crate) fn unguarded_may_repair(&self, name: &str) -> Result<bool, DecideError> {
+        Ok(Roster::read(self.view)?.is_some_and(|roster| {
+            roster.voter_named(name).is_some() || roster.lost_names().iter().any(|it| it == name)
+        }))
+    }
+
     pub(crate) fn has_member_named(&mut self, name: &str) -> Result<bool, DecideError> {
         let record = RecordId::singleton(Kind::Members);
         self.guard(record);

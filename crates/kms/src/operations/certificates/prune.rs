@@ -3,6 +3,9 @@
 //! Two entries of each client stay: the certificate that has worked last, and the one that was issued
 //! last. Without them, a client that is locked out would look like one that has never called. They go
 //! with their principal, or by a revocation if the name has none.
+//!
+//! So do the last revoked certificates of a member or a lost node, whose key a repair would otherwise
+//! certify again.
 
 use std::collections::HashMap;
 
@@ -26,8 +29,8 @@ const SCAN_MAX: usize = 500;
 #[derive(Default)]
 pub struct PruneProgress {
     after: Option<RecordId>,
-    /// By the name, and by whether the certificates have the rights of its principal.
-    kept: HashMap<(String, bool), Vec<KeptEntry>>,
+    /// By the kind, the name, and whether the certificates have the rights of a principal.
+    kept: HashMap<(String, String, bool), Vec<KeptEntry>>,
 }
 
 struct KeptEntry {
@@ -47,13 +50,18 @@ impl PruneProgress {
     ) -> Result<Vec<Lineage>, DecideError> {
         let mut deletable = is_long_expired(info.not_after_ms, txn.now_ms)
             .then(|| Lineage::new(&format!("{}/{}", info.kind, info.name), &info.serial));
-        if !is_client_certificate(&info) {
+        let (is_client, is_revoked) = (is_client_certificate(&info), info.revoked_ms != 0);
+        let bars_repair =
+            info.kind == "node" && is_revoked && txn.reads.unguarded_may_repair(&info.name)?;
+        if !is_client && !bars_repair {
             return Ok(Vec::from_iter(deletable));
         }
-        let has_principal = !info.has_no_rights && txn.reads.any_principal(&info.name)?.is_some();
-        let mut old = Vec::from_iter(deletable.take_if(|_| !has_principal && info.revoked_ms != 0));
+        let has_principal =
+            is_client && !info.has_no_rights && txn.reads.any_principal(&info.name)?.is_some();
+        let mut old =
+            Vec::from_iter(deletable.take_if(|_| is_client && !has_principal && is_revoked));
         let end_ms = (last_valid_ms(&info), info.not_after_ms);
-        let kept = self.kept.entry((info.name, has_principal)).or_default();
+        let kept = self.kept.entry((info.kind, info.name, has_principal)).or_default();
         kept.push(KeptEntry { end_ms, start_ms: info.not_before_ms, deletable });
         let latest = (0..kept.len()).max_by_key(|at| kept[*at].end_ms);
         let newest = (0..kept.len()).max_by_key(|at| kept[*at].start_ms);

@@ -182,7 +182,9 @@ impl ReadOperation for RevokeCertificate {
         {
             txn.record_departure(&principal)?;
         }
-        let not_after_ms = entry.map_or(0, |entry| entry.not_after_ms);
+        // Until a use, the end of another CA's certificate is only a claim, which must not end a revocation.
+        let used = entry.filter(|entry| entry.last_use_ms != 0);
+        let not_after_ms = used.map_or(0, |entry| entry.not_after_ms);
         let members = family.members().iter().map(|member| member.serial.clone());
         let mut leaked: Vec<_> =
             members.filter(|member| self.covers(&family, member, keeps_previous)).collect();

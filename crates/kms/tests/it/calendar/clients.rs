@@ -112,7 +112,8 @@ fn an_enrolled_principal_whose_entries_an_older_version_has_deleted_is_locked_ou
 fn the_way_back_is_the_easiest_one_that_the_terms_and_the_colleagues_allow() {
     const TOKEN: &str = "token ada --replace`";
     const PERSON: &str = "token ada --replace --person FINGERPRINT";
-    const SUCCESSOR: &str = "token ada --replace --successor --person FINGERPRINT";
+    const SUCCESSOR: &str = "token ada --replace --successor --person FINGERPRINT` as an operator, \
+        have a marked operator of the first account approve";
     const APPROVED: &str = "--save-change ada.json";
     const OFFLINE: &str = "where the offline CA is";
     type Adjustment = fn(&mut Facts);
@@ -187,7 +188,7 @@ fn the_first_account_sees_when_a_team_runs_out_of_people_but_not_its_clients() {
     assert_eq!(due(&mut facts, 369), NOTHING);
     for (on_day, kind, command) in [
         (370, RowKind::AccountPeople, "conclave certificate renew"),
-        (401, RowKind::AccountPeople, "--successor"),
+        (401, RowKind::AccountPeople, "token pay.ben --replace --successor"),
         (601, RowKind::AccountLockedOut, "conclave pki issue client pay.cy"),
     ] {
         let row = only_due_row(&mut facts, on_day);

@@ -1,6 +1,7 @@
 //! The records give the calendar each client's end, from the principal's creation until its removal.
 
 use conclave_kms::calendar::{Facts, Records, list_ends, may_sign_in};
+use conclave_kms::certificates::{CertificateStatus, certificate_status};
 use conclave_kms::end_dates::{read_accounts, read_expiring_keys, read_principals};
 use conclave_kms::{KeySpec, KeyUsage};
 use conclave_store::{Kind, View};
@@ -107,6 +108,27 @@ fn a_certificate_is_known_from_the_creation_of_its_principal() {
     service.now_ms += 78 * DAY_MS;
     assert_eq!(due(&mut service, "olga"), ["person dave"]);
     assert!(service.works(&identity(&pem)));
+}
+
+#[test]
+fn a_revocation_outlasts_an_end_that_nobody_has_verified() {
+    let mut service = Service::new();
+    // A longer certificate may have the same serial.
+    let certificate_pem = certificate_pem("dave", 1);
+    let claimed = identity(&certificate_pem);
+    service.must(
+        "olga",
+        v1::CreatePrincipalRequest { certificate_pem, ..new_principal("dave", &["operator"]) },
+    );
+    service.revoke(&claimed);
+
+    service.now_ms += 40 * DAY_MS;
+    let later = start() + conclave_input::time::DAY;
+    let next = ROOT.issue_client(&"dave".parse().unwrap(), 365, later).unwrap();
+    assert!(service.works(&identity(&next.certificate_pem)));
+    prune(&mut service);
+    assert_eq!(service.inventory().len(), 1);
+    assert_eq!(certificate_status(&service.store, &claimed).unwrap(), CertificateStatus::Revoked);
 }
 
 #[test]

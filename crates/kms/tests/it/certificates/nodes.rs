@@ -13,6 +13,7 @@ use conclave_seal::Roster;
 use conclave_store::{Kind, RecordId, View};
 use prost::Message;
 
+use super::inventory::prune;
 use super::*;
 
 const NAME: &str = "node-2";
@@ -225,4 +226,23 @@ fn the_removal_of_a_node_ends_earlier_approvals_of_its_certificate() {
     service.store.write(vec![roster.to_write()]);
     assert_denied(service.call_with(&client("olga"), request), "approve again");
     from_share_holders(&mut service);
+}
+
+#[test]
+fn pruning_keeps_the_last_revocation_of_a_lost_node_until_its_removal() {
+    let mut service = with_ca();
+    let first = renew_node(&mut service, &from_root());
+    service.now_ms += 60_000;
+    let last = renew_node(&mut service, &first);
+    service.revoke(&first);
+    service.now_ms += 900 * DAY_MS;
+    for (removed_ms, kept) in [(0, vec![last.serial()]), (service.now_ms, Vec::new())] {
+        let mut roster = Roster::read(&service.store).unwrap().unwrap();
+        let leaving = record::Member { name: NAME.to_owned(), ..Default::default() };
+        roster.add_former(leaving, removed_ms, 0);
+        service.store.write(vec![roster.to_write()]);
+        prune(&mut service);
+        let inventory = service.inventory();
+        assert_eq!(Vec::from_iter(inventory.iter().map(|it| it.serial.as_str())), kept);
+    }
 }

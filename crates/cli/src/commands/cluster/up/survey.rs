@@ -16,7 +16,7 @@ use super::cluster::{Cluster, domain_id_of};
 use super::connection::refuse_loopback;
 use super::directory::Directory;
 use super::machines::Machines;
-use super::validation::{has_revoked_family, judge, node_subject};
+use super::validation::{judge, judge_with_family, node_subject};
 use crate::commands::cluster::session::dial;
 use crate::commands::cluster::session::messages::{AGENT_ADDRESS, AgentState, NodeState, Request};
 use crate::error::CliError;
@@ -157,13 +157,13 @@ fn judge_certificate(
     let Some(pem) = &state.certificate else { return Ok(CertificateFacts::Absent) };
     let ca = directory.read_certificate("ca")?.unwrap_or_default();
     let subject = node_subject(&directory.workspace.description, node, &[])?;
-    Ok(match judge(pem, &ca, &subject, inventory) {
+    let judged = match judge(pem, &ca, &subject, inventory) {
         CertificateFacts::Revoked => CertificateFacts::Revoked,
-        _ if state.has_data && has_revoked_family(pem, inventory) => CertificateFacts::Revoked,
         _ if !state.has_data && state.ca.as_ref() != Some(&ca) => CertificateFacts::Absent,
         _ if !state.has_data && !state.can_load_certificate => CertificateFacts::Unusable,
         judged => judged,
-    })
+    };
+    Ok(judge_with_family(judged, state.has_data, pem, inventory))
 }
 
 fn compare_node(

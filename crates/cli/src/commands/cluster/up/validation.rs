@@ -61,8 +61,25 @@ pub(super) fn find_entry<'a>(
     inventory.iter().find(|it| it.name == identity.name() && it.serial == identity.serial())
 }
 
+/// Corrects `judged`, the state of a node's configured certificate, by the renewals. A new disk may
+/// begin again with a usable certificate. But the key of a revoked family is never certified again,
+/// because its first certificate may have expired before the revocation.
+pub(super) fn judge_with_family(
+    judged: CertificateFacts,
+    has_data: bool,
+    pem: &str,
+    inventory: &[CertificateInfo],
+) -> CertificateFacts {
+    let begins_again = !has_data && judged == CertificateFacts::Usable;
+    if !begins_again && has_revoked_family(pem, inventory) {
+        CertificateFacts::Revoked
+    } else {
+        judged
+    }
+}
+
 /// Whether the certificate in `pem`, or any that was renewed from it, is revoked.
-pub(super) fn has_revoked_family(pem: &str, inventory: &[CertificateInfo]) -> bool {
+fn has_revoked_family(pem: &str, inventory: &[CertificateInfo]) -> bool {
     let Some(identity) = read_identity(pem) else { return false };
     let lineage = identity.lineage();
     inventory.iter().any(|it| {
@@ -110,5 +127,13 @@ mod tests {
         let successor = [revoked(hex::encode(identity.lineage().next_serial([7; 6]).unwrap()))];
         assert!(has_revoked_family(&expired, &successor));
         assert!(!has_revoked_family(&valid, &successor));
+        for (judged, has_data, expected) in [
+            (CertificateFacts::Usable, false, CertificateFacts::Usable),
+            (CertificateFacts::Usable, true, CertificateFacts::Revoked),
+            (CertificateFacts::Unusable, false, CertificateFacts::Revoked),
+        ] {
+            assert_eq!(judge_with_family(judged, has_data, &expired, &successor), expected);
+            assert_eq!(judge_with_family(judged, has_data, &valid, &successor), judged);
+        }
     }
 }

@@ -19,6 +19,7 @@ fn approvals_yield_one_certificate_which_reads_metrics_and_never_gains_rights() 
     let fingerprint = succeed(&cluster, "pki request scraper --dir new")["key_sha256"].clone();
     assert_eq!(succeed(&cluster, "pki inspect --in new/scraper.csr")["key_sha256"], fingerprint);
     fails(ISSUE, 2, "--save-change NAME.json");
+    fails("pki sign-ca --dir pki --request new/scraper.csr", 2, "Only the offline CA");
     fails(&format!("{ISSUE} --save-change change.json --days 9"), 2, "cannot be used with");
     fails(
         "pki issue client scraper --dir pki --save-change change.json",
