@@ -26,7 +26,11 @@ def main() -> int:
     parser.add_argument("--short", action="store_true", help="run only quick lanes")
     parser.add_argument("--keep", action="store_true", help="also keep the folder of a lane that passes")
     parser.add_argument(
-        "--screens", type=Path, metavar="DIR", help="save screenshots; by default, of all lanes with a browser"
+        "--screens",
+        type=Path,
+        metavar="DIR",
+        default=os.environ.get("CONCLAVE_SCREENS") or None,
+        help="save screenshots; by default, of all lanes with a browser. Variable: CONCLAVE_SCREENS",
     )
     parser.add_argument("--install", action="store_true", help="only install the Debian packages of the lanes")
     parser.add_argument("--without", nargs="+", default=[], metavar="LANE", help="leave out these lanes")

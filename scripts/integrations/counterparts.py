@@ -55,6 +55,7 @@ DEBIAN = {
     "debootstrap": ["debootstrap", "debian-archive-keyring"],
     "jarsigner": ["default-jdk-headless"],
     "java": ["default-jre-headless"],
+    "libfaketime": ["libfaketime"],
     "libp11": ["libengine-pkcs11-openssl"],
     "p11tool": ["gnutls-bin"],
     "pkcs11-tool": ["opensc"],
@@ -62,7 +63,7 @@ DEBIAN = {
     "ssh-keygen": ["openssh-client"],
 }
 # The files of packages that have no program.
-DEBIAN_FILES = {"libp11": "usr/lib/*/engines-3/pkcs11.so"}
+DEBIAN_FILES = {"libfaketime": "usr/lib/*/faketime/libfaketimeMT.so.1", "libp11": "usr/lib/*/engines-3/pkcs11.so"}
 # Installing one of these packages would start its service.
 UNPACKED = {"nginx": ("nginx", "debian")}
 # Programs from PyPI that need a newer Python than the lanes have.

@@ -2,9 +2,10 @@
 
 use std::io::{self, IsTerminal};
 
+use conclave_kms::access::LIFETIME_SECONDS;
 use conclave_kms::calendar::{Facts, OwnCertificate, list_ends};
 use conclave_pki::TlsMaterial;
-use conclave_pki::issuing::renewal_time;
+use conclave_pki::issuing::{issue_time, renewal_time};
 
 use crate::app::App;
 use crate::output::Format;
@@ -27,11 +28,15 @@ pub(crate) fn remind_of_renewal(app: &App) {
     }
 }
 
-/// A certificate of the issuing CA is due halfway, so that its owner can always stay away for half
-/// of its lifetime. For any other, the files do not tell whether a renewal works.
+/// A certificate is due halfway, so that its owner can always stay away for half of its lifetime.
+///
+/// That needs an issuing CA, and the files of a first certificate do not show one. But only a cluster
+/// with an issuing CA gives its first certificates the longest lifetime of that CA's terms.
 fn describe_due_renewal(tls: &TlsMaterial, now_ms: u64) -> Option<String> {
     let identity = tls.identity();
-    let is_halfway = identity.is_from_issuing_ca()
+    let lifetime = identity.not_after() - issue_time(identity);
+    let is_halfway = (identity.is_from_issuing_ca()
+        || lifetime == i64::from(*LIFETIME_SECONDS.end()))
         && identity.not_after() < tls.issuer_expiry().not_after
         && (now_ms / 1000).cast_signed() >= renewal_time(identity);
     let facts = Facts { now_ms, own: Some(OwnCertificate::of(tls)), ..Facts::default() };
@@ -55,7 +60,7 @@ mod tests {
     const START_MS: u64 = 1_800_000_000_000;
 
     #[test]
-    fn a_renewed_certificate_is_due_halfway_and_one_of_the_root_in_its_last_month() {
+    fn a_certificate_is_due_halfway_unless_its_cluster_may_lack_an_issuing_ca() {
         let start = UNIX_EPOCH + Duration::from_millis(START_MS);
         let files = create_ca(&"test".parse().unwrap(), 3_650, start).unwrap();
         let root =
@@ -74,6 +79,9 @@ mod tests {
         let issued = root.issue_client(&"ada".parse().unwrap(), 398, start).unwrap();
         let first = load(&issued.certificate_pem, issued.key_pem.expose());
 
+        let issued = root.issue_client(&"ada".parse().unwrap(), 365, start).unwrap();
+        let by_hand = load(&issued.certificate_pem, issued.key_pem.expose());
+
         let key = IssuingKey::generate().unwrap();
         let request = CertificateRequest::from_pem(&key.ca_request().unwrap()).unwrap();
         let chain = root.sign_issuing_ca(&request, false, 1_000, start).unwrap();
@@ -85,7 +93,7 @@ mod tests {
         let renewed = ca.renew(first.identity(), &request, terms).unwrap();
         let renewed = load(&renewed.chain_pem, new.key_pem.expose());
 
-        for (tls, last_quiet_day) in [(first, 367), (renewed, 198)] {
+        for (tls, last_quiet_day) in [(by_hand, 334), (first, 198), (renewed, 198)] {
             let on_day = |day: u64| describe_due_renewal(&tls, START_MS + day * DAY_MS);
             assert_eq!(on_day(last_quiet_day), None);
             let text = on_day(last_quiet_day + 2).unwrap();

@@ -11,7 +11,8 @@ export interface Results {
   "audit/entry": Entry;
   "audit/list": EntryPage;
   "audit/receipt": VerifiedReceipt;
-  "backups": Array<Entry>;
+  "backups": Backups;
+  "calendar": CalendarReading;
   "certificates": Page<Certificate>;
   "certificates/revoke": Revocation;
   "certificates/token": TokenFile;
@@ -166,6 +167,65 @@ export type Approval = {
   name_uses_account: string | null,
 };
 
+export type Backups = {
+  /**
+   * The newest verified and failed backups. Null if the person may not read the audit log.
+   */
+  entries: Array<Entry> | null,
+  /**
+   * The times of the last verified backups, from the status. Newest first.
+   */
+  verified_ms: Array<number>,
+};
+
+/**
+ * The calendar, as scripts and the console get it.
+ */
+export type Calendar = {
+  /**
+   * The earliest end first.
+   */
+  rows: Array<CalendarRow>,
+  /**
+   * What the rows leave out, and why.
+   */
+  left_out: Array<string>,
+};
+
+export type CalendarReading = {
+  calendar: Calendar,
+  read_ms: number,
+  /**
+   * Those that the status does not show.
+   */
+  problems: Array<Problem>,
+  corrections: Array<Correction>,
+};
+
+/**
+ * A [`Row`] at one time.
+ */
+export type CalendarRow = {
+  kind: string,
+  subject: string,
+  /**
+   * The id of a further account.
+   */
+  account: string | null,
+  title: string,
+  serial: string | null,
+  is_own: boolean,
+  /**
+   * `None` if the end has passed at an unknown time.
+   */
+  end_ms: number | null,
+  due_ms: number,
+  is_due: boolean,
+  has_ended: boolean,
+  needs: string,
+  next_step: string,
+};
+
 export type Certificate = {
   name: string,
   kind: string,
@@ -175,6 +235,15 @@ export type Certificate = {
   not_after_ms: number,
   last_use_ms: number,
   token: Enrolment | null,
+  has_no_rights: boolean,
+  /**
+   * Whether its holder has moved on to another certificate.
+   */
+  is_replaced: boolean,
+  /**
+   * Null if nothing depends on the certificate.
+   */
+  row: CalendarRow | null,
 };
 
 export type Check = {
@@ -209,6 +278,15 @@ export type Comparison = {
 export type ConditionValue = {
   key: string,
   values: Array<string>,
+};
+
+/**
+ * What `doctor` says in place of the status's problems with this code and subject.
+ */
+export type Correction = {
+  code: string,
+  subject: string,
+  problems: Array<Problem>,
 };
 
 export type CreatedGrant = {
@@ -509,7 +587,11 @@ export type Health = {
   journal: Journal | null,
   nodes: Array<Member>,
   link_findings: Array<LinkFinding>,
+  /**
+   * The call `calendar` adds those that need the cluster's records.
+   */
   problems: Array<Problem>,
+  choices: Array<string>,
   /**
    * Null for a further account, and for an unproven status.
    */
@@ -826,6 +908,7 @@ export type Placement = {
 
 export type PolicyReview = {
   problems: Array<Problem>,
+  choices: Array<string>,
   gap: string | null,
 };
 
@@ -846,6 +929,11 @@ export type Principal = {
    * The creator and the approvers of its token.
    */
   enrolled_by: Array<string>,
+  is_marked: boolean,
+  /**
+   * Null if the person may not list the certificates.
+   */
+  sign_in: SignIn | null,
 };
 
 export type PrincipalDetails = {
@@ -1018,9 +1106,12 @@ export type Role = {
 
 export type Service = {
   name: string,
-  holders: Array<string>,
-  trusts: Array<Trust>,
-  actions: Array<string> | null,
+  kind: ServiceKind,
+  roles: Array<ServiceRole>,
+  /**
+   * Null unless it is a principal, and the person may list the certificates.
+   */
+  sign_in: SignIn | null,
 };
 
 export type ServiceDetails = {
@@ -1034,9 +1125,23 @@ export type ServiceDetails = {
   effects: Array<KeyEffect> | null,
 };
 
+export type ServiceKind = "principal" | "workload" | "role";
+
 export type ServicePreview = {
   effects: Array<KeyEffect>,
   present_roles: Array<string> | null,
+};
+
+export type ServiceRole = {
+  name: string,
+  /**
+   * Whether the console has made the role, which then has the page of a service.
+   */
+  has_page: boolean,
+  /**
+   * Null unless its policy is as the console has written it.
+   */
+  actions: Array<string> | null,
 };
 
 export type Session = {
@@ -1052,6 +1157,23 @@ export type Session = {
 };
 
 export type Severity = "failure" | "warning";
+
+/**
+ * Whether a principal can reach the cluster.
+ */
+export type SignIn = {
+  state: SignInState,
+  /**
+   * The end of its last certificate, if known.
+   */
+  until_ms: number | null,
+  /**
+   * The due rows of its certificates and access keys.
+   */
+  due: Array<CalendarRow>,
+};
+
+export type SignInState = "certificate" | "access-key" | "unseen" | "locked-out";
 
 export type Signature = {
   approver: string,
@@ -1105,14 +1227,9 @@ export type Target = {
 };
 
 export type Team = {
-  services: Array<TeamService> | null,
+  people: Array<Principal> | null,
+  services: Array<Service> | null,
   may_read_audit: boolean,
-};
-
-export type TeamService = {
-  name: string,
-  roles: Array<string>,
-  is_principal: boolean,
 };
 
 export type TemporaryRole = {

@@ -12,6 +12,7 @@ import { serviceView } from "./views/access/service.mjs";
 import { accessView } from "./views/access.mjs";
 import { waitingNotice } from "./views/approvals.mjs";
 import { auditView } from "./views/audit.mjs";
+import { calendarView } from "./views/calendar.mjs";
 import { reportView } from "./views/drills/report.mjs";
 import { drillsView } from "./views/drills.mjs";
 import { entryView } from "./views/entry.mjs";
@@ -30,6 +31,7 @@ const SECTIONS = /** @type {const} */ ([
   ["overview", "Overview"],
   ["keys", "Keys"],
   ["access", "Access"],
+  ["calendar", "Calendar"],
   ["audit", "Audit"],
   ["drills", "Drills and backups"],
 ]);
@@ -47,6 +49,7 @@ const ROUTES = new Map(
     "access/policy": policyView,
     "access/principal": principalView,
     "access/service": serviceView,
+    calendar: calendarView,
     audit: auditView,
     "audit/entry": entryView,
     drills: drillsView,

@@ -26,7 +26,7 @@ pub struct RemoteKms {
 }
 
 enum Session {
-    Aws(AwsSession),
+    Aws(Box<AwsSession>),
     Conclave(Box<ConclaveSession>),
 }
 
@@ -128,7 +128,7 @@ impl RemoteKms {
         let (names, session) = match &self.settings.provider {
             Provider::Aws(settings) => {
                 let session = AwsSession::open(key, settings, &self.node, resolver).await?;
-                (session.credential_names(), Session::Aws(session))
+                (session.credential_names(), Session::Aws(Box::new(session)))
             }
             Provider::Conclave(settings) => {
                 let session = ConclaveSession::open(key, settings, resolver).await?;

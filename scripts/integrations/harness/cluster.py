@@ -119,9 +119,9 @@ def conclave(arguments: str, env: Variables | None = None) -> Any:
     return json.loads(run(f"conclave {arguments} --output json", env))
 
 
-def audit(filters: str = "") -> list[Any]:
+def audit(filters: str = "", env: Variables | None = None) -> list[Any]:
     """Returns the entries of `conclave audit list`."""
-    listing = conclave(f"audit list {filters}")
+    listing = conclave(f"audit list {filters}", env)
     assert not listing["truncated"], f"more audit entries match `{filters}`; add --limit"
     return list(listing["entries"])
 

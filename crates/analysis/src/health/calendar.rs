@@ -111,8 +111,14 @@ impl Calendar {
 
     /// All rows. They have no `code`, which in the output of `doctor` means that something is wrong.
     pub fn to_json(&self) -> CalendarJson {
+        let rows = self.rows.iter().map(|row| self.row_to_json(row));
+        CalendarJson { rows: rows.collect(), left_out: self.gaps.clone() }
+    }
+
+    /// One of the rows, at the time of the calendar.
+    pub fn row_to_json(&self, row: &Row) -> CalendarRowJson {
         let or_null = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-        let describe = |row: &Row| CalendarRowJson {
+        CalendarRowJson {
             kind: row.kind.name(),
             subject: row.subject.clone(),
             account: or_null(&row.account),
@@ -125,8 +131,7 @@ impl Calendar {
             has_ended: row.has_ended(self.now_ms),
             needs: row.actor.name(),
             next_step: row.remedy.clone(),
-        };
-        CalendarJson { rows: self.rows.iter().map(describe).collect(), left_out: self.gaps.clone() }
+        }
     }
 
     pub(super) fn has_all_files(&self) -> bool {

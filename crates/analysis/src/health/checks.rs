@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use conclave_kms::calendar::{Facts, OwnCertificate, PROVE_SHARE, Records};
 use conclave_proto::v1::{
-    BackupState, NodeShareState, NodeStatus, RestartReadiness, StatusResponse,
+    BackupState, FindingKind, NodeShareState, NodeStatus, RestartReadiness, StatusResponse,
 };
 use conclave_seal::SealKind;
 
@@ -54,6 +54,15 @@ impl Observation {
             listener: None,
             records,
         })
+    }
+
+    /// Why a cluster that has a quorum would refuse to list records.
+    pub fn find_obstacle(&self) -> Option<&'static str> {
+        let mut findings = self.status.nodes.iter().flat_map(|node| &node.findings);
+        if findings.any(|finding| finding.kind() == FindingKind::ServiceRestricted) {
+            return Some("the disks are full");
+        }
+        self.status.caller_account_suspended_ms.map(|_| "of the suspension")
     }
 }
 

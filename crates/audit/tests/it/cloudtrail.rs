@@ -219,7 +219,8 @@ fn a_subject_is_a_web_identity_and_then_an_assumed_role() {
 #[test]
 fn only_reads_uses_and_logins_are_read_only() {
     let others = "AssumeRoleWithWebIdentity Decapsulate Decrypt DeriveSharedSecret Encapsulate \
-        Encrypt ExportAudit GenerateMac GenerateRandom ReEncrypt SearchKeys Sign Verify VerifyMac";
+        Encrypt ExportAudit GenerateMac GenerateRandom PrepareCertificate ReEncrypt SearchKeys Sign \
+        Verify VerifyMac";
     for name in AuditAction::ALL.iter().map(|action| action.name()) {
         let starts = ["Describe", "Get", "List", "GenerateDataKey"];
         let is_read = starts.iter().any(|start| name.starts_with(start))

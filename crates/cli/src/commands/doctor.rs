@@ -16,7 +16,6 @@ use conclave_input::{Limit, read_text};
 use conclave_inspect::health::{PolicyCheck, check_history, check_policies, read_calendar};
 use conclave_kms::calendar::{OwnCertificate, Records};
 use conclave_proto::Exception;
-use conclave_proto::v1::FindingKind;
 use serde_json::json;
 
 use crate::{app::App, commands::status, error::CliError, files, output::printable, time::now_ms};
@@ -78,7 +77,7 @@ pub(crate) async fn examine(
     if args.before.is_some() || baseline.is_some() {
         status::require_first_account(&seen.status)?;
     }
-    let obstacle = find_obstacle(&seen);
+    let obstacle = seen.find_obstacle();
     if obstacle.is_none() && report.is_serving() {
         let reader = app.client_without_request_id()?;
         report.calendar = app.wait("reading the calendar", read_calendar(&reader, &seen)).await;
@@ -125,15 +124,6 @@ pub(crate) async fn examine(
         report.not_checked.extend(gap.map(|gap| ("policies", gap)));
     }
     Ok((report, Some(seen)))
-}
-
-/// Why a cluster that has a quorum would refuse to list records.
-fn find_obstacle(seen: &Observation) -> Option<&'static str> {
-    let mut findings = seen.status.nodes.iter().flat_map(|node| &node.findings);
-    if findings.any(|finding| finding.kind() == FindingKind::ServiceRestricted) {
-        return Some("the disks are full");
-    }
-    seen.status.caller_account_suspended_ms.map(|_| "of the suspension")
 }
 
 fn finish(

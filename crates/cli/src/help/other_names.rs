@@ -192,4 +192,5 @@ pub(super) const HARMLESS_SWITCHES: &str = "check console csv der dry-run envelo
 
 /// The flags with a value that a similar spelling never suggests, because they accept or approve a
 /// loss.
-pub(super) const RISKY_FLAGS: &str = "add-region deal forget-target keep remove-link switched-off";
+pub(super) const RISKY_FLAGS: &str =
+    "add-region deal forget-target keep remove-link replace switched-off";

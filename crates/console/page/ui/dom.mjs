@@ -10,6 +10,7 @@ const ICONS = {
   overview: "M4 4h7v7H4zM15 4h5v7h-5zM4 15h5v5H4zM13 15h7v5h-7z",
   keys: "M11 13a4.5 4.5 0 1 0 .01.01M11 13l9-9M17 7l3 3M14 10l2 2",
   access: "M12 4a4 4 0 1 0 .01 0M4 21c0-4 4-6 8-6s8 2 8 6",
+  calendar: "M4 6h16v14H4zM4 11h16M8 3v5M16 3v5",
   audit: "M6 3h9l4 4v14H6zM9 11h7M9 16h7",
   drills: "M3 12h4l3-8 4 16 3-8h4",
 };

@@ -1,6 +1,7 @@
 // The small parts of all views.
 
-import { h } from "./dom.mjs";
+import { h, replace } from "./dom.mjs";
+import { number } from "./format.mjs";
 import { address } from "./visit.mjs";
 
 /** @import { Attributes, Child } from "./dom.mjs" */
@@ -82,6 +83,17 @@ export function mono(text) {
  */
 export function prose(text) {
   return text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+}
+
+/**
+ * Like `prose`, with a button that copies each command.
+ * @param {string} text its commands come quoted from the server
+ */
+export function copyableProse(text) {
+  return text.split("`").map((part, index) => {
+    if (index % 2 === 0) return part;
+    return h("span.copyable", {}, h("code", {}, keepFlagsWhole(part)), copyButton(part));
+  });
 }
 
 /** @param {(string | null | false)[]} texts */
@@ -198,6 +210,28 @@ export function foldedTable(items, columns, whenEmpty) {
 }
 
 /**
+ * Shows the first items, and a further batch on each demand, so that thousands of them cost nothing.
+ * @template Item
+ * @param {Item[]} items
+ * @param {number} batch
+ * @param {(shown: Item[]) => Child} show
+ */
+export function inBatches(items, batch, show) {
+  const element = h("div.stack", { tabindex: -1 });
+  const showFirst = (/** @type {number} */ shown) => {
+    const left = items.length - shown;
+    const showMore = () => {
+      showFirst(shown + batch);
+      element.focus({ preventScroll: true });
+    };
+    const label = left > batch ? `Show ${batch} more of ${number(left)}` : `Show ${left} more`;
+    replace(element, show(items.slice(0, shown)), left > 0 && button(label, showMore));
+  };
+  showFirst(batch);
+  return element;
+}
+
+/**
  * @param {string} label
  * @param {HTMLElement} control
  */
@@ -253,18 +287,23 @@ export function formValues(element) {
  * @param {string} text
  */
 export function commandBlock(text, label = "The same on the command line") {
+  return h(
+    "div.command",
+    { role: "group", "aria-label": label },
+    h("div.heading", {}, h("span.note", {}, label), copyButton(text)),
+    h("pre", { tabindex: 0 }, keepFlagsWhole(text)),
+  );
+}
+
+/** @param {string} text */
+function copyButton(text) {
   const copy = button("Copy", () =>
     navigator.clipboard.writeText(text).then(
       () => copy.replaceChildren("Copied"),
       () => copy.replaceChildren("Select the text to copy it"),
     ),
   );
-  return h(
-    "div.command",
-    { role: "group", "aria-label": label },
-    h("div.heading", {}, h("span.note", {}, label), copy),
-    h("pre", { tabindex: 0 }, keepFlagsWhole(text)),
-  );
+  return copy;
 }
 
 /** @param {string} command */

@@ -5,8 +5,9 @@ import { h } from "../ui/dom.mjs";
 import { day, utc } from "../ui/format.mjs";
 import { pager, panel } from "../ui/panel.mjs";
 import { address, go } from "../ui/visit.mjs";
-import { badge, button, chips, commandOnly, heading, link, mono, pairs, table } from "../ui/widgets.mjs";
+import { badge, button, chips, commandOnly, heading, link, mono, notes, pairs, table } from "../ui/widgets.mjs";
 import { accounts } from "./access/accounts.mjs";
+import { certificateState, principalCell, signInCell } from "./access/credentials.mjs";
 import { services } from "./access/service.mjs";
 import { approvals, waitingNotice } from "./approvals.mjs";
 import { entryList } from "./audit.mjs";
@@ -63,7 +64,8 @@ async function principals(visit, options, marker) {
     table(
       byName(items),
       {
-        Principal: ({ name }) => link(name, "access/principal", { name }),
+        Principal: principalCell,
+        "Sign-in": (it) => signInCell(it.sign_in),
         Roles: (it) => [
           chips(it.roles),
           it.temporary_roles.map(({ role, until_ms }) => badge(`${role} until ${utc(until_ms)} UTC`, "bad")),
@@ -117,7 +119,7 @@ async function certificates(visit, options, marker) {
         Name: ({ name, kind }) => (kind === "client" ? link(name, "access/principal", { name }) : name),
         Kind: (it) => it.kind,
         State: (it) => [
-          badge(it.state),
+          certificateState(it),
           it.token &&
             h("p.note", {}, `Token of ${it.token.creator}, with the roles: ${it.token.roles.join(", ") || "none"}`),
         ],
@@ -128,6 +130,7 @@ async function certificates(visit, options, marker) {
       "The domain has seen no certificate yet.",
     ),
     pager(visit, next),
+    notes("A replaced certificate needs no renewal, but works until its end unless you revoke it."),
     commandOnly("The console revokes only clients' certificates.", "conclave certificate revoke SERIAL --node NAME"),
   ];
 }

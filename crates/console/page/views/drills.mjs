@@ -5,20 +5,17 @@ import { call } from "../server.mjs";
 import { liveCommand, openAction } from "../ui/action.mjs";
 import { barChart } from "../ui/chart.mjs";
 import { h, replace } from "../ui/dom.mjs";
-import { duration, utc } from "../ui/format.mjs";
+import { duration } from "../ui/format.mjs";
 import { errorNotice, panel } from "../ui/panel.mjs";
 import {
-  badge,
   button,
   card,
   commandOnly,
   field,
-  foldedTable,
   form,
   heading,
   input,
   link,
-  mono,
   notes,
   notice,
   otherTasks,
@@ -26,10 +23,11 @@ import {
   select,
   table,
 } from "../ui/widgets.mjs";
+import { backupCard } from "./drills/backups.mjs";
 import { checkTable, DRILL_COLUMNS, reportSummary } from "./drills/report.mjs";
 import { domainMap } from "./map.mjs";
 
-/** @import { DrillProgress, Entry } from "../calls.d.ts" */
+/** @import { DrillProgress } from "../calls.d.ts" */
 /** @import { CallOptions } from "../server.mjs" */
 /** @import { Visit } from "../ui/visit.mjs" */
 
@@ -73,7 +71,7 @@ function drillCards(visit) {
       ),
     ]),
     card("Past drills", history),
-    card("Backups", panel(visit, backupHistory)),
+    backupCard(visit),
     otherTasks(OTHER_TASKS),
   ];
 }
@@ -185,35 +183,6 @@ async function drillHistory(options) {
         Report: (drill) => drill.report_sha256 && link("Open", "drills/report", { id: drill.id }),
       },
       "No drill has run yet.",
-    ),
-  ];
-}
-
-/** @param {CallOptions} options */
-async function backupHistory(options) {
-  const entries = await call("backups", {}, options);
-  const parameter = (/** @type {Entry} */ entry, /** @type {string} */ name) =>
-    entry.parameters.find((pair) => pair.name === name)?.value ?? "";
-  const times = entries
-    .filter((entry) => entry.outcome === "success")
-    .map((entry) => entry.time_ms)
-    .reverse();
-  const bars = times.map((ms, index) => ({
-    label: utc(ms).slice(5, 16),
-    parts: { verified: (times[index + 1] ?? Date.now()) - ms },
-  }));
-  return [
-    bars.length > 0 && barChart("How long each backup was the newest", bars, duration),
-    foldedTable(
-      entries,
-      {
-        "Time (UTC)": (entry) => link(h("time", {}, utc(entry.time_ms)), "audit/entry", { index: String(entry.index) }),
-        Result: (entry) => badge(entry.outcome === "success" ? "verified" : "failed"),
-        Backup: (entry) => mono(parameter(entry, "backup")),
-        "Location or reason": (entry) => h("div.wrap", {}, entry.reason || mono(parameter(entry, "location"))),
-        By: (entry) => entry.principal,
-      },
-      "The audit log has no backup. Make one with `conclave backup create --to DIR`.",
     ),
   ];
 }

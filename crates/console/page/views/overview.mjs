@@ -1,19 +1,16 @@
 // The state of the domain at a glance, the maps, the findings of `conclave doctor`, and the recent activity.
 
 import { watchHealth } from "../health.mjs";
-import { call } from "../server.mjs";
 import { h, update } from "../ui/dom.mjs";
 import { count, number, utc } from "../ui/format.mjs";
-import { loadButton } from "../ui/panel.mjs";
-import { card, heading, notes, otherTasks } from "../ui/widgets.mjs";
+import { heading, link, otherTasks } from "../ui/widgets.mjs";
 import { domainMap } from "./map.mjs";
 import { activityCards } from "./overview/activity.mjs";
-import { problemList } from "./overview/findings.mjs";
+import { findingsCard } from "./overview/findings.mjs";
 import { teamCards } from "./overview/team.mjs";
 
-/** @import { Health } from "../calls.d.ts" */
+/** @import { Calendar, Health } from "../calls.d.ts" */
 
-const SERVES = "The cluster serves. Only the first account sees the checks of the nodes.";
 const OTHER_TASKS = {
   "Run all checks, and compare them before and after a change": "conclave doctor",
   "Unseal nodes, with operator shares": "conclave operator unseal --all",
@@ -27,32 +24,22 @@ const OTHER_TASKS = {
 
 /** @param {import("../ui/visit.mjs").Visit} visit */
 export function overviewView(visit) {
-  const [tiles, findings, policies] = [h("div.tiles"), h("div"), h("div")];
+  const [tiles, statusTiles, calendarTile] = [h("div.tiles"), h("div.contents"), h("div.contents")];
+  tiles.append(statusTiles, calendarTile);
   const tasks = otherTasks(OTHER_TASKS);
   watchHealth(visit.domain, visit.signal, (seen) => {
     if (!(seen instanceof Error)) tasks.hidden = seen.is_further_account;
-    update(tiles, seen instanceof Error ? null : summary(seen));
-    update(
-      findings,
-      seen instanceof Error
-        ? h("p.empty", {}, "Nothing is checked without a status.")
-        : problemList(seen.problems, seen.is_further_account ? SERVES : "All checks of the nodes pass."),
-    );
+    tiles.hidden = seen instanceof Error;
+    update(statusTiles, seen instanceof Error ? null : summary(seen));
   });
-  const review = loadButton(visit, "Check the policies too", policies, async (options) => {
-    const { problems, gap } = await call("policies/review", {}, options);
-    return [
-      problemList(problems, "No defect in the policies that were read."),
-      notes(gap && `Not checked: ${gap}`, "On the command line: `conclave policy check --stored`"),
-    ];
-  });
+  const findings = findingsCard(visit, ({ calendar }) => update(calendarTile, summarizeCalendar(calendar)));
   const others = visit.session.domains.filter((domain) => domain !== visit.domain);
   return [
     heading("Overview", null),
     tiles,
     teamCards(visit),
     [visit.domain, ...others].map((domain) => domainMap(visit, domain)),
-    card("Findings", [findings, policies], review),
+    findings,
     activityCards(visit),
     tasks,
   ];
@@ -116,6 +103,15 @@ function summary({
   ];
 }
 
+/** @param {Calendar} calendar */
+function summarizeCalendar({ rows, left_out }) {
+  const due = rows.filter((row) => row.is_due);
+  const ended = due.filter((row) => row.has_ended).length;
+  const scope = left_out.length ? "Some ends are not listed" : `${count(rows.length, "end")} listed`;
+  const detail = link(ended ? `${number(ended)} already ended` : scope, "calendar");
+  return tile("Calendar", due.length ? `${number(due.length)} due` : "Nothing due", detail, due.length > 0);
+}
+
 /** @param {NonNullable<Health["journal"]>} journal */
 function describeJournal({ mode, waiting_keys, waiting_changes, awaits_backup }) {
   if (mode === "off") return "A restore loses new keys";
@@ -127,7 +123,7 @@ function describeJournal({ mode, waiting_keys, waiting_changes, awaits_backup })
 /**
  * @param {string} name
  * @param {string} value
- * @param {string} detail
+ * @param {import("../ui/dom.mjs").Child} detail
  * @param {boolean} needsAttention
  */
 function tile(name, value, detail, needsAttention) {

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use conclave_client::Client;
 use conclave_input::time::now_ms;
 use conclave_input::time::{Direction, Precision, Time, Timestamp, parse_time};
+use conclave_kms::calendar::OwnCertificate;
 use conclave_pki::TlsMaterial;
 use conclave_platform::Shell;
 use tokio::sync::watch;
@@ -68,6 +69,12 @@ impl Call {
     pub(super) fn tls(&self) -> Result<TlsMaterial, CallError> {
         let tls = self.certificate()?.tls.borrow().clone();
         tls.ok_or_else(|| CallError::not_done("The files of this profile are unusable."))
+    }
+
+    /// `None` in a team console, and while the profile's files are unusable.
+    pub(super) fn own_certificate(&self) -> Option<OwnCertificate> {
+        let tls = self.domain.certificate.as_ref()?.tls.borrow();
+        tls.as_ref().map(OwnCertificate::of)
     }
 
     pub(super) fn report(&self, text: impl ToString, fraction: Option<f64>) {

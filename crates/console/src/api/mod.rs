@@ -7,6 +7,7 @@ mod access;
 mod action;
 mod approvals;
 mod audit;
+mod calendar;
 mod call;
 #[cfg(test)]
 mod declarations;
@@ -30,7 +31,7 @@ use conclave_platform::Shell;
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 
-use self::access::{listings, principal, role, service, steps, usable_keys, workload};
+use self::access::{listings, principal, role, service, steps, team, usable_keys, workload};
 use self::call::Call;
 use self::read::Read;
 use self::table::Row;
@@ -53,7 +54,8 @@ static READS: LazyLock<Vec<Read>> = LazyLock::new(|| {
         Read::without_parameters("health", overview::health),
         // An idle page sends none of the following calls.
         Read::without_parameters("links", overview::links),
-        Read::without_parameters("team", overview::team),
+        Read::without_parameters("calendar", calendar::read),
+        Read::without_parameters("team", team::show),
         Read::new("keys/list", keys::list::page),
         Read::new("keys/show", keys::show::details),
         Read::new("keys/versions", keys::show::versions),
@@ -68,7 +70,7 @@ static READS: LazyLock<Vec<Read>> = LazyLock::new(|| {
         Read::new("roles/policies", role::policies),
         Read::new("certificates", listings::certificates),
         Read::new("accounts", listings::accounts),
-        Read::without_parameters("services/list", service::list),
+        Read::without_parameters("services/list", team::services),
         Read::new("services/keys", service::find_keys),
         Read::new("services/preview", service::preview),
         Read::new("services/show", service::show),

@@ -2,20 +2,16 @@
 
 use std::time::Duration;
 
-use conclave_analysis::access::{Kinds, Manifest};
 use conclave_analysis::account::CallerAccount;
 use conclave_analysis::activity::Activity;
 use conclave_analysis::health::journal::{self, JournalJson};
 use conclave_analysis::health::{
-    Observation, PlacementJson, Problem, explain_no_quorum, has_quorum, is_current, run_checks,
+    Observation, PlacementJson, Problem, check_domain_id, explain_no_quorum, find_choices,
+    has_quorum, is_current, run_checks,
 };
-use conclave_audit::subject::subject_name;
 use conclave_client::{Client, ClientError};
 use conclave_input::time::now_ms;
-use conclave_inspect::access::load;
 use conclave_inspect::health::{PolicyCheck, check_policies, fetch_status};
-use conclave_kms::access::BuiltInRole;
-use conclave_kms::calendar::OwnCertificate;
 use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, QuotaUse, StatusRequest, StatusResponse,
 };
@@ -63,7 +59,9 @@ pub(super) struct Health {
     journal: Option<JournalJson>,
     nodes: Vec<Member>,
     link_findings: Vec<LinkFinding>,
+    /// The call `calendar` adds those that need the cluster's records.
     problems: Vec<Problem>,
+    choices: Vec<String>,
     /// Null for a further account, and for an unproven status.
     activity: Option<Activity>,
 }
@@ -97,21 +95,6 @@ pub(super) struct NodeCommands {
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
-pub(super) struct Team {
-    services: Option<Vec<TeamService>>,
-    may_read_audit: bool,
-}
-
-#[derive(Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-struct TeamService {
-    name: String,
-    roles: Vec<String>,
-    is_principal: bool,
-}
-
-#[derive(Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Link {
     name: String,
     state: String,
@@ -123,6 +106,7 @@ pub(super) struct Link {
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct PolicyReview {
     problems: Vec<Problem>,
+    choices: Vec<String>,
     gap: Option<String>,
 }
 
@@ -155,7 +139,8 @@ struct Member {
     ca_not_after_ms: i64,
 }
 
-pub(super) async fn health(call: Call) -> CallResult<Health> {
+/// The status, with all else that the checks need.
+pub(super) async fn observe(call: &Call) -> CallResult<Observation> {
     let began_ms = now_ms();
     let (status, is_open) = match poll_status(call.client()).await {
         // All valid credentials may ask for the status, so the trust has ended.
@@ -167,13 +152,20 @@ pub(super) async fn health(call: Call) -> CallResult<Health> {
         }
         fetched => fetched?,
     };
-    let client_expiry = call.domain.certificate.as_ref().and_then(|certificate| {
-        let tls = certificate.tls.borrow();
-        tls.as_ref().map(OwnCertificate::of)
-    });
-    let is_unproven = call.domain.id.is_some() && !is_open;
-    let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };
-    let problems: Vec<_> = run_checks(&seen).into_iter().flat_map(|(_, found)| found).collect();
+    Ok(Observation {
+        status,
+        is_unproven: call.domain.id.is_some() && !is_open,
+        time_ms: began_ms..=now_ms(),
+        client_expiry: call.own_certificate(),
+    })
+}
+
+pub(super) async fn health(call: Call) -> CallResult<Health> {
+    let seen = observe(&call).await?;
+    let is_unproven = seen.is_unproven;
+    let mut checks = run_checks(&seen);
+    checks.extend(check_domain_id(&seen.status, call.domain.id.filter(|_| !is_unproven)));
+    let problems: Vec<_> = checks.into_iter().flat_map(|(_, found)| found).collect();
     let status = &seen.status;
     // An impostor must not pass an outage off as a drill, or invent traffic and events.
     let targets = status.drill.iter().filter(|_| !is_unproven).flat_map(|drill| &drill.targets);
@@ -200,6 +192,7 @@ pub(super) async fn health(call: Call) -> CallResult<Health> {
         nodes: status.nodes.iter().map(Member::from).collect(),
         link_findings: link_findings(status),
         problems,
+        choices: find_choices(status).into_iter().map(|it| it.message).collect(),
         activity,
     })
 }
@@ -224,35 +217,6 @@ pub(super) fn node_commands(
     })
 }
 
-/// A team's services, however they got their access, and whether the person may read its denials. To
-/// try that would add one.
-pub(super) async fn team(call: Call) -> CallResult<Team> {
-    let model = load(call.client(), Kinds::default(), &Manifest::default()).await?;
-    let clients = model
-        .principals
-        .values()
-        .filter(|it| !it.marked && !BuiltInRole::Operator.is_in(&it.roles));
-    let mut services: Vec<_> = clients
-        .map(|it| TeamService {
-            name: it.name.clone(),
-            roles: it.roles.clone(),
-            is_principal: true,
-        })
-        .collect();
-    for (role, trusts) in &model.trusts {
-        let names = trusts.iter().map(|it| subject_name(&it.issuer, &it.subject));
-        services.extend(names.map(|name| TeamService {
-            name,
-            roles: vec![role.clone()],
-            is_principal: false,
-        }));
-    }
-    Ok(Team {
-        services: (model.known.roles && model.known.principals).then_some(services),
-        may_read_audit: model.denial_of_caller("conclave:ListAudit", "*").is_none(),
-    })
-}
-
 pub(super) async fn links(call: Call) -> CallResult<Vec<Link>> {
     let links = call.client().list_links(ListLinksRequest {}).await?.value.links;
     let links = links.iter().filter(|link| !link.is_in(LinkCondition::Removed)).map(|it| Link {
@@ -266,8 +230,9 @@ pub(super) async fn links(call: Call) -> CallResult<Vec<Link>> {
 
 pub(super) async fn review_policies(call: Call) -> CallResult<PolicyReview> {
     call.report("Reading the policies…", None);
-    let PolicyCheck { problems, gap, .. } = check_policies(call.client()).await;
-    Ok(PolicyReview { problems, gap })
+    let PolicyCheck { problems, choices, gap } = check_policies(call.client()).await;
+    let choices = choices.into_iter().map(|it| it.message).collect();
+    Ok(PolicyReview { problems, choices, gap })
 }
 
 /// Like [`fetch_status`], but stays with one node while that node has a quorum. Status calls queue

@@ -27,6 +27,7 @@ pub async fn read_calendar(client: &Client, seen: &Observation) -> Calendar {
     let mut reader = CalendarReader {
         client,
         status: &seen.status,
+        with_accounts: true,
         records: Records::default(),
         gaps: Vec::new(),
     };
@@ -43,9 +44,28 @@ pub async fn read_calendar(client: &Client, seen: &Observation) -> Calendar {
     calendar
 }
 
+/// Only the records about the clients of the caller's own account. A denial leaves its part out.
+pub async fn read_client_records(
+    client: &Client,
+    status: &StatusResponse,
+    model: &Model,
+) -> Result<Records, InspectError> {
+    let mut reader = CalendarReader {
+        client,
+        status,
+        with_accounts: false,
+        records: Records::default(),
+        gaps: Vec::new(),
+    };
+    reader.read_credentials(model).await?;
+    Ok(reader.records)
+}
+
 struct CalendarReader<'a> {
     client: &'a Client,
     status: &'a StatusResponse,
+    /// Whether the first account also reads the people and certificates of the others.
+    with_accounts: bool,
     records: Records,
     gaps: Vec<String>,
 }
@@ -54,8 +74,6 @@ impl CalendarReader<'_> {
     async fn read_all(&mut self) -> Result<(), InspectError> {
         let client = self.client;
         let model = load(client, Kinds::default(), &Manifest::default()).await?;
-        self.records.principals = model.principals.values().cloned().collect();
-        self.records.approvers.clone_from(&model.settings.info().approvers);
         // An unreachable node reports the level 0.
         let newest_level = Feature::ApprovedCertificates.level();
         let has_older_node =
@@ -63,16 +81,7 @@ impl CalendarReader<'_> {
         if has_older_node {
             self.gaps.push(OLDER_NODES.to_owned());
         }
-        if Feature::Certificates.is_in(model.feature_level) {
-            let call =
-                retry_throttled(client, || client.get_issuing_ca(v1::GetIssuingCaRequest {}));
-            let ca = self.read(&model, "the issuing CA", "conclave:GetIssuingCa", call).await?;
-            self.records.ca = ca.map(|reply| reply.value);
-            self.read_clients(&model).await?;
-        } else {
-            self.records.ca = Some(v1::GetIssuingCaResponse::default());
-            self.gaps.push("the clients, until `conclave upgrade finalize`".to_owned());
-        }
+        self.read_credentials(&model).await?;
         if has_older_node {
             return Ok(());
         }
@@ -88,6 +97,21 @@ impl CalendarReader<'_> {
         Ok(())
     }
 
+    async fn read_credentials(&mut self, model: &Model) -> Result<(), InspectError> {
+        let client = self.client;
+        self.records.principals = model.principals.values().cloned().collect();
+        self.records.approvers.clone_from(&model.settings.info().approvers);
+        if !Feature::Certificates.is_in(model.feature_level) {
+            self.records.ca = Some(v1::GetIssuingCaResponse::default());
+            self.gaps.push("the clients, until `conclave upgrade finalize`".to_owned());
+            return Ok(());
+        }
+        let call = retry_throttled(client, || client.get_issuing_ca(v1::GetIssuingCaRequest {}));
+        let ca = self.read(model, "the issuing CA", "conclave:GetIssuingCa", call).await?;
+        self.records.ca = ca.map(|reply| reply.value);
+        self.read_clients(model).await
+    }
+
     async fn read_clients(&mut self, model: &Model) -> Result<(), InspectError> {
         const CLIENTS: &str = "the other clients";
         let client = self.client;
@@ -95,7 +119,7 @@ impl CalendarReader<'_> {
             self.gaps.push(format!("{CLIENTS}, without conclave:ListPrincipals"));
             return Ok(());
         }
-        if matches!(model.account, CallerAccount::First { .. }) {
+        if self.with_accounts && matches!(model.account, CallerAccount::First { .. }) {
             let request = v1::ListAccountsRequest { with_people: true, ..Default::default() };
             let call = all_pages(client, request);
             let part = "the people of further accounts";

@@ -11,7 +11,7 @@ use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, StatusRequest, StatusResponse};
 use tokio::task::JoinSet;
 
-pub use self::calendar::read_calendar;
+pub use self::calendar::{read_calendar, read_client_records};
 pub use self::policies::{PolicyCheck, check_policies};
 
 /// The timeout for the status of an open node. The node itself waits up to 2 s for the other nodes,

@@ -26,8 +26,8 @@ from integrations.tests.console.session import Session, start_console
 RATIO_MAX = 2
 PAGE_MS_MAX = 1000
 LIST_ENTRIES_MAX = 3
-# The node examines every key for the total of these pages.
-LINEAR_PAGES = {"keys", "newest unused keys", "search for an alias", "search in descriptions"}
+# The node examines every key for the total of these pages, or for the calendar.
+LINEAR_PAGES = {"overview", "calendar", "keys", "newest unused keys", "search for an alias", "search in descriptions"}
 CHANGED_KEYS = 2000
 CLIENTS = 48
 QUIET_KEY_ENTRIES = 100
@@ -87,6 +87,7 @@ def plant(cluster):
     conclave("backup create --to backups")
     return {
         "overview": ("overview", "1 of 1"),
+        "calendar": ("calendar", "The root CA"),
         "keys": ("keys", "Next page"),
         "newest unused keys": ("keys?sort=newest&state=Enabled&used=not-30d", "matching keys"),
         "search for an alias": ("keys?search=quiet", "alias/quiet"),

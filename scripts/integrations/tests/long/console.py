@@ -179,10 +179,11 @@ def read_log_without_keys(tab, open_tab, cluster):
 
     only_log = [{"Effect": "Allow", "Action": "conclave:ListAudit", "Resource": "*"}]
     reader = open_tab(start_console(cluster.create_principal("lou", statements=only_log)))
+    of_overview = len(audit("--principal lou --action SearchKeys"))
     for _ in range(3):
         reader.visit("access?tab=denials")
         assert "Keys appear by id" in reader.text() and "alias/payments" not in reader.text()
-    assert len(audit("--principal lou --action SearchKeys")) == 1
+    assert len(audit("--principal lou --action SearchKeys")) == of_overview + 1
     reader.page.close()
     ok("own reads are hidden until asked for, and a reader without the right to list keys is denied only once")
 
@@ -285,7 +286,7 @@ def lack_rights(tab, key):
 
 
 def stay_open(tab, key):
-    views = {name: name for name in ["overview", "keys", "audit", "drills"]}
+    views = {name: name for name in ["overview", "keys", "calendar", "audit", "drills"]}
     views |= {"key": f"keys/show?key={key}", "node": "overview/node?name=n1"}
     views |= {name: f"access?tab={name}" for name in ["principals", "roles", "certificates", "denials"]}
     for name, address in views.items():
@@ -297,7 +298,8 @@ def stay_open(tab, key):
         while len(tab.calls) < 4:
             tab.page.wait_for_event("request")
         assert set(tab.calls) == {"health"}, tab.calls
-        assert [it["action"] for it in audit("--principal dev") if it["index"] >= size] == ["ListAudit"], name
+        entries = audit("--principal dev --limit 10000")
+        assert [it["action"] for it in entries if it["index"] >= size] == ["ListAudit"], name
     ok("no open page writes an audit entry")
     tab.visit("overview/node?name=n1")
     tab.see(f"conclave operator seal --endpoints https://{conclave('status')['nodes'][0]['api']}")

@@ -93,7 +93,7 @@ def check_further_account(bob):
     assert "Only the first account sees more" in bob.text() and "conclave node" not in bob.text()
     index = audit("--action CreateKey --principal shop.ada")[0]["index"]
     tabs = [f"access?tab={name}" for name in ("principals", "roles", "certificates", "denials")]
-    for address in ["overview", "keys", "keys/show?key=alias/orders", *tabs, "audit", "drills"]:
+    for address in ["overview", "calendar", "keys", "keys/show?key=alias/orders", *tabs, "audit", "drills"]:
         bob.visit(address)
         assert "lack the right" not in bob.text() and not bob.page.get_by_role("alert").count(), address
         assert "payments" not in bob.text() and "alice" not in bob.text(), address

@@ -52,7 +52,7 @@ def check_rights(cluster, dev, key):
     target = {"key": key["id"]}
     stored = dev.call("policies/show", **target)
     draft = {"target": target, "text": stored}
-    listings = ["links", "keys/list", "principals", "roles", "certificates", "audit/list", "drills/list", "backups"]
+    listings = ["links", "keys/list", "principals", "roles", "certificates", "audit/list", "drills/list"]
     reads = [
         *((name, {}) for name in listings),
         *(
@@ -75,9 +75,13 @@ def check_rights(cluster, dev, key):
     eve = Session(start_console(cluster.create_principal("eve", "auditor", statements=random_only)))
     for name, parameters in reads:
         eve.call(name, **parameters)
+    assert eve.call("backups")["entries"] and any(row["subject"] == "dev" for row in list_ends(eve))
     conclave("principal set-roles eve --role eve")
+    backups = eve.call("backups")
+    assert backups["entries"] is None and backups["verified_ms"], backups
+    assert not any(row["subject"] == "dev" for row in list_ends(eve))
     assert_denied(eve, [*reads, ("drills/report", {"id": "0" * 16})])
-    ok("an auditor sees nothing once the role is gone")
+    ok("an auditor sees only the status once the role is gone")
 
     eve.attempt("keys/show", key="alias/payments")
     filters = {"principal": "eve", "action": "DescribeKey", "outcome": "denied"}
@@ -100,6 +104,10 @@ def check_rights(cluster, dev, key):
     assert_denied(eve, [("health", {})] * 20)
     assert conclave("audit status")["size"] - size < 5
     ok("the calls that a page repeats do not fill the audit log, even after a revocation")
+
+
+def list_ends(session):
+    return session.call("calendar")["calendar"]["rows"]
 
 
 def assert_denied(session, calls):

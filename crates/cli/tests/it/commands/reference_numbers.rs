@@ -73,6 +73,7 @@ residency rules | #, => kms/src/model/residency RULES_MAX
 # listed keys => kms/src/model/residency LISTED_KEYS_MAX
 listed keys and # together => kms/src/model/residency RULES_BYTES_MAX
 one certificate | # => kms/src/model/certificate_family.rs MEMBERS_MAX
+hosts in a node's certificate | # => pki/src/issue.rs HOSTS_MAX
 signing request | # => pki/src/issuing/mod.rs REQUEST_BYTES_MAX
 issuing CA | # => pki/src/issuing/mod.rs CHAIN_BYTES_MAX
 description of a cluster | #, => setup/src DESCRIPTION_BYTES_MAX

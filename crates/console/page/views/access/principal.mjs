@@ -21,6 +21,7 @@ import {
 } from "../../ui/widgets.mjs";
 import { entryList } from "../audit.mjs";
 import { removeButton, revokeButton, roleButton } from "./changes.mjs";
+import { certificateState, signInCell, signInWarnings } from "./credentials.mjs";
 import { actionsCell, isOpenToken, keyCell, stepList, tokenStep } from "./parts.mjs";
 
 /** @import { Certificate, Principal } from "../../calls.d.ts" */
@@ -56,14 +57,7 @@ async function cards(visit, name, options) {
         card("Certificates", certificateTable(visit, certificates, has_let_in)),
         card("Open tokens", [
           tokenTable(visit, certificates),
-          principal &&
-            !offline_steps &&
-            !principal.roles.includes("operator") && [
-              notes("If the certificate is revoked or lost, a new token keeps the name. Enrol into a new directory."),
-              panel(visit, (inner) =>
-                tokenStep(visit, { name, roles: principal.roles, replace: true }, "Replace the credentials", inner),
-              ),
-            ],
+          principal && !offline_steps && replacement(visit, principal),
         ]),
         offline_steps &&
           card("New credentials", [
@@ -79,6 +73,7 @@ async function cards(visit, name, options) {
   }
   const isOwn = name === visit.session.principal;
   return [
+    signInWarnings(principal),
     h(
       "div.columns",
       {},
@@ -91,6 +86,25 @@ async function cards(visit, name, options) {
       panel(visit, (inner) => usableKeys(visit, name, "", inner)),
     ),
   ];
+}
+
+/**
+ * @param {Visit} visit
+ * @param {Principal} principal
+ */
+function replacement(visit, { name, roles, is_marked }) {
+  if (is_marked) {
+    return commandOnly(
+      "A person comes back with a new key, whose fingerprint the console cannot pass.",
+      "conclave certificate token NAME --replace --person FINGERPRINT",
+    );
+  }
+  return (
+    !roles.includes("operator") && [
+      notes("If the certificate has expired, or is revoked or lost, a new token keeps the name."),
+      panel(visit, (options) => tokenStep(visit, { name, roles, replace: true }, "Replace the credentials", options)),
+    ]
+  );
 }
 
 /**
@@ -107,6 +121,8 @@ function details(principal, hasLetIn) {
     );
   return [
     facts({
+      "Sign-in": signInCell(principal.sign_in),
+      Mark: principal.is_marked ? badge("person", "info") : "none",
       Created: `${utc(principal.created_ms)} UTC`,
       "Let in by": links(principal.enrolled_by),
       "Has let in": links(hasLetIn),
@@ -147,7 +163,7 @@ function certificateTable(visit, all, hasLetIn) {
       certificates.toSorted((a, b) => b.not_before_ms - a.not_before_ms),
       {
         Serial: (it) => mono(it.serial),
-        State: (it) => badge(it.state),
+        State: certificateState,
         "Valid until (UTC)": (it) => h("time", {}, utc(it.not_after_ms)),
         "Last use (UTC)": (it) => h("time", {}, utc(it.last_use_ms) || "never"),
         // The renewals of an expired certificate can still work.

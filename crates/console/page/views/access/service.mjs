@@ -5,33 +5,71 @@ import { openAction } from "../../ui/action.mjs";
 import { h } from "../../ui/dom.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { address, go } from "../../ui/visit.mjs";
-import { badge, button, card, chips, commandOnly, heading, link, notes, notice, table } from "../../ui/widgets.mjs";
+import {
+  badge,
+  button,
+  card,
+  chips,
+  commandOnly,
+  heading,
+  inBatches,
+  link,
+  notes,
+  notice,
+  table,
+} from "../../ui/widgets.mjs";
 import { removeButton, revokeButton, roleButton } from "./changes.mjs";
+import { signInCell, signInWarnings, urgency } from "./credentials.mjs";
 import { effectTable, isOpenToken, openTokenNotice, stepList, tokenStep } from "./parts.mjs";
 import { trusts } from "./workload.mjs";
 
-/** @import { Results } from "../../calls.d.ts" */
+/** @import { Service as ListedService, Results } from "../../calls.d.ts" */
 /** @import { CallOptions } from "../../server.mjs" */
 /** @import { Visit } from "../../ui/visit.mjs" */
 /** @typedef {{ name: string } & Results["services/show"] & Results["principals/show"]} Service */
+
+const TAB_BATCH = 100;
 
 /**
  * @param {Visit} _
  * @param {CallOptions} options
  */
 export async function services(_, options) {
-  const items = await call("services/list", {}, options);
-  return table(
-    items.toSorted((a, b) => a.name.localeCompare(b.name)),
-    {
-      Service: ({ name }) => link(name, "access/service", { name }),
-      Actions: ({ actions }) => (actions ? chips(actions) : h("span.muted", {}, "as its edited policy says")),
-      "Held by": ({ holders, trusts }) =>
-        chips([...holders, ...trusts.map(({ issuer, subject }) => `oidc/${issuer}/${subject}`)]) ||
-        badge("nobody", "warn"),
-    },
-    "No service has got its access here yet. Other roles are in the tab Roles.",
+  return serviceList(await call("services/list", {}, options), TAB_BATCH);
+}
+
+/**
+ * @param {ListedService[]} items
+ * @param {number} batch
+ */
+export function serviceList(items, batch) {
+  const columns = { Service: nameCell, "Sign-in": credentialCell, Roles: rolesCell };
+  const sorted = items.toSorted((a, b) => urgency(b.sign_in) - urgency(a.sign_in));
+  return [
+    inBatches(sorted, batch, (shown) => table(shown, columns, "Your account has no service yet.")),
+    notes("These are the trusted subjects, and all principals except operators and marked people."),
+  ];
+}
+
+/** @param {ListedService} service */
+function nameCell({ name, kind, roles }) {
+  if (kind === "workload") return h("div.wrap", {}, name);
+  const hasOwnRole = roles.some((role) => role.has_page && role.name === name);
+  return h("div.wrap", {}, link(name, hasOwnRole ? "access/service" : "access/principal", { name }));
+}
+
+/** @param {ListedService} service */
+function credentialCell({ kind, sign_in }) {
+  if (kind === "role") return badge("no service holds the role", "warn");
+  return kind === "workload" ? badge("trusted subject") : signInCell(sign_in);
+}
+
+/** @param {ListedService} service */
+function rolesCell({ roles }) {
+  const names = roles.map(({ name, has_page }) =>
+    h("span.chip", {}, has_page ? link(name, "access/service", { name }) : name),
   );
+  return [h("span.chips", {}, names), notes(...roles.map(({ actions }) => actions?.join(", ") ?? null))];
 }
 
 /** @param {Visit} visit */
@@ -46,6 +84,7 @@ export function serviceView(visit) {
       ]);
       const service = { name, ...role, ...holder };
       return [
+        service.principal && signInWarnings(service.principal),
         card("What the role allows", rights(service)),
         card("Credentials", await credentials(visit, service, options)),
         card("Lines for the service", stepList(service.steps)),
@@ -82,7 +121,11 @@ function rights({ name, effects, policies, holders, trusts: present }) {
  */
 async function credentials(visit, { name, principal, certificates, can_enrol }, options) {
   const page = link("See its certificates and its use", "access/principal", { name });
-  if (principal?.roles.includes(name)) return notice("good", `The principal ${name} holds the role`, page);
+  if (principal?.roles.includes(name)) {
+    return principal.sign_in?.state === "locked-out"
+      ? notice("warn", `The principal ${name} holds the role, but cannot sign in`, page)
+      : notice(principal.sign_in?.due.length ? "warn" : "good", `The principal ${name} holds the role`, page);
+  }
   if (principal) {
     return [
       notice("warn", `The principal ${name} lacks the role`, page),

@@ -1,4 +1,4 @@
-// What a team looks for first: its services, the approvals that wait, and its recent denials.
+// What a team looks for first: the approvals that wait, its people and services, and its recent denials.
 
 import { isFurtherAccount } from "../../health.mjs";
 import { call } from "../../server.mjs";
@@ -6,10 +6,13 @@ import { h, replace } from "../../ui/dom.mjs";
 import { utc } from "../../ui/format.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { card, chips, foldedTable, link, notes } from "../../ui/widgets.mjs";
+import { principalCell, signInCell, urgency } from "../access/credentials.mjs";
+import { serviceList } from "../access/service.mjs";
 import { approvals } from "../approvals.mjs";
 import { readKeyNames, resourceLink } from "../audit/key-names.mjs";
 
 const DENIALS = { outcome: "denied", since: "7d" };
+const SERVICES_BATCH = 6;
 
 /**
  * Loads once, because each call is audited. Stays empty in the first account.
@@ -20,13 +23,17 @@ export function teamCards(visit) {
   void isFurtherAccount(visit).then((isTeam) => {
     if (!isTeam) return;
     const cards = panel(visit, async (options) => {
-      const { services, may_read_audit } = await call("team", {}, options);
+      const { people, services, may_read_audit } = await call("team", {}, options);
       return [
         card(
           "Waiting approvals",
           panel(visit, (options) => approvals(visit, options)),
         ),
-        card("Services", services ? serviceTable(services) : notes("Only operators and auditors see the services.")),
+        card("People", people ? peopleTable(people) : notes("Only operators and auditors see the people.")),
+        card(
+          "Services",
+          services ? serviceList(services, SERVICES_BATCH) : notes("Only operators and auditors see the services."),
+        ),
         card(
           "Recent denials",
           may_read_audit ? panel(visit, denials) : notes("Only auditors see the denials."),
@@ -40,20 +47,13 @@ export function teamCards(visit) {
   return element;
 }
 
-/** @param {NonNullable<import("../../calls.d.ts").Results["team"]["services"]>} services */
-function serviceTable(services) {
-  return [
-    foldedTable(
-      services,
-      {
-        Name: ({ name, is_principal }) =>
-          h("div.wrap", {}, is_principal ? link(name, "access/principal", { name }) : name),
-        Roles: ({ roles }) => chips(roles),
-      },
-      "Your account has no service yet.",
-    ),
-    notes("These are the trusted subjects, and all principals except operators and marked people."),
-  ];
+/** @param {import("../../calls.d.ts").Principal[]} people */
+function peopleTable(people) {
+  return foldedTable(
+    people.toSorted((a, b) => urgency(b.sign_in) - urgency(a.sign_in)),
+    { Name: principalCell, "Sign-in": (it) => signInCell(it.sign_in), Roles: (it) => chips(it.roles) },
+    "Your account has no operator and no marked person.",
+  );
 }
 
 /** @param {import("../../server.mjs").CallOptions} options */

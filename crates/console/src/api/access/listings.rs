@@ -1,14 +1,16 @@
 //! Lists principals, roles, certificates and accounts, a page at a time.
 
 use conclave_analysis::Pair;
+use conclave_analysis::access::{Kinds, Manifest};
 use conclave_analysis::account::AccountJson;
-use conclave_analysis::enrolments::{Enrolment, EnrolmentJson};
+use conclave_inspect::access::load;
 use conclave_proto::v1::{
-    CertificateInfo, ListAccountsRequest, ListCertificatesRequest, ListPrincipalsRequest,
-    ListRolesRequest, PrincipalInfo,
+    ListAccountsRequest, ListCertificatesRequest, ListPrincipalsRequest, ListRolesRequest,
+    PrincipalInfo,
 };
 use serde::{Deserialize, Serialize};
 
+use super::credentials::{Certificate, Credentials, SignIn};
 use crate::api::call::Call;
 use crate::api::output::Page;
 use crate::web::response::CallResult;
@@ -41,6 +43,9 @@ pub(in crate::api) struct Principal {
     created_ms: u64,
     /// The creator and the approvers of its token.
     enrolled_by: Vec<String>,
+    is_marked: bool,
+    /// Null if the person may not list the certificates.
+    sign_in: Option<SignIn>,
 }
 
 #[derive(Serialize)]
@@ -50,26 +55,15 @@ struct TemporaryRole {
     until_ms: u64,
 }
 
-#[derive(Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(in crate::api) struct Certificate {
-    name: String,
-    kind: String,
-    serial: String,
-    state: String,
-    not_before_ms: u64,
-    not_after_ms: u64,
-    last_use_ms: u64,
-    token: Option<EnrolmentJson>,
-}
-
 pub(in crate::api) async fn principals(
     call: Call,
     PageRequest { marker }: PageRequest,
 ) -> CallResult<Page<Principal>> {
     let request = ListPrincipalsRequest { limit: None, marker };
     let page = call.client().list_principals(request).await?.value;
-    let items = page.principals.iter().map(Principal::from);
+    let model = load(call.client(), Kinds::default(), &Manifest::default()).await?;
+    let credentials = Credentials::read(&call, &model).await?;
+    let items = page.principals.iter().map(|it| Principal::new(it, &credentials));
     Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
@@ -97,7 +91,9 @@ pub(in crate::api) async fn certificates(
 ) -> CallResult<Page<Certificate>> {
     let request = ListCertificatesRequest { marker, ..Default::default() };
     let page = call.client().list_certificates(request).await?.value;
-    let items = page.certificates.iter().map(Certificate::from);
+    let model = load(call.client(), Kinds::default(), &Manifest::default()).await?;
+    let credentials = Credentials::read_with_nodes(&call, &model).await?;
+    let items = page.certificates.iter().map(|it| credentials.describe_certificate(it));
     Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
@@ -114,8 +110,8 @@ pub(in crate::api) async fn accounts(
     Ok(Page { items: items.collect(), next: page.next_marker })
 }
 
-impl From<&PrincipalInfo> for Principal {
-    fn from(principal: &PrincipalInfo) -> Self {
+impl Principal {
+    pub(super) fn new(principal: &PrincipalInfo, credentials: &Credentials) -> Self {
         let temporary = principal.temporary_roles.iter();
         let temporary =
             temporary.map(|it| TemporaryRole { role: it.role.clone(), until_ms: it.until_ms });
@@ -130,21 +126,8 @@ impl From<&PrincipalInfo> for Principal {
             access_keys: principal.access_keys.iter().map(|it| it.access_key_id.clone()).collect(),
             created_ms: principal.created_ms,
             enrolled_by: enrolled_by.map(|it| it.principal.clone()).collect(),
-        }
-    }
-}
-
-impl From<&CertificateInfo> for Certificate {
-    fn from(certificate: &CertificateInfo) -> Self {
-        Self {
-            name: certificate.name.clone(),
-            kind: certificate.kind.clone(),
-            serial: certificate.serial.clone(),
-            state: certificate.state.clone(),
-            not_before_ms: certificate.not_before_ms,
-            not_after_ms: certificate.not_after_ms,
-            last_use_ms: certificate.last_use_ms,
-            token: Enrolment::of_token(certificate).map(|token| token.summarize()),
+            is_marked: principal.marked,
+            sign_in: credentials.describe_sign_in(principal),
         }
     }
 }

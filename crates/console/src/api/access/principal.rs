@@ -1,16 +1,18 @@
 //! Shows, creates, changes and removes one principal.
 
+use conclave_analysis::access::{Kinds, Manifest};
 use conclave_analysis::enrolments::Enrolments;
-use conclave_client::{Client, ClientError};
-use conclave_inspect::calls::{ACCESS_DENIED, except};
-use conclave_inspect::enrolments::{fetch_inventory_if_any, fetch_principals};
+use conclave_inspect::access::load;
+use conclave_inspect::enrolments::fetch_principals;
+use conclave_kms::calendar::Records;
+use conclave_proto::CaState;
 use conclave_proto::v1::{
-    CreatePrincipalRequest, DeletePrincipalRequest, GetIssuingCaRequest, SetPrincipalRolesRequest,
+    CreatePrincipalRequest, DeletePrincipalRequest, SetPrincipalRolesRequest,
 };
-use conclave_proto::{CaState, Exception};
 use serde::{Deserialize, Serialize};
 
-use super::listings::{Certificate, Principal};
+use super::credentials::{Certificate, Credentials};
+use super::listings::Principal;
 use super::steps::{Step, certify_offline};
 use crate::api::{action::Action, call::Call};
 use crate::{command::Command, error::CallError, web::response::CallResult};
@@ -58,32 +60,25 @@ pub(in crate::api) async fn show(
     call: Call,
     NameRequest { name }: NameRequest,
 ) -> CallResult<PrincipalDetails> {
-    let principals = fetch_principals(call.client()).await?;
-    let inventory = except(ACCESS_DENIED, fetch_inventory_if_any(call.client()).await)?;
+    let required = Kinds { principals: true, ..Kinds::default() };
+    let model = load(call.client(), required, &Manifest::default()).await?;
+    let credentials = Credentials::read(&call, &model).await?;
+    let Records { principals, inventory, ca, .. } = credentials.records();
     let certificates = inventory.as_ref().map(|inventory| {
         let own = inventory.iter().filter(|it| it.kind == "client" && it.name == name);
-        own.map(Certificate::from).collect()
+        own.map(|it| credentials.describe_certificate(it)).collect()
     });
-    let principal = principals.iter().find(|it| it.name == name);
-    let is_offline =
-        principal.is_some() && inventory.is_some() && lacks_issuing_ca(call.client()).await?;
-    let enrolments = Enrolments::new(&principals, &inventory.unwrap_or_default());
+    let principal = model.principals.get(&name);
+    let lacks_issuing_ca = ca.as_ref().is_some_and(|ca| !ca.is_in(CaState::Active));
+    let is_offline = principal.is_some() && inventory.is_some() && lacks_issuing_ca;
+    let enrolments = Enrolments::new(principals, inventory.as_deref().unwrap_or_default());
     let has_let_in: Vec<_> = enrolments.with_consent_of(&name).map(|it| it.name.clone()).collect();
     Ok(PrincipalDetails {
-        principal: principal.map(Principal::from),
+        principal: principal.map(|it| Principal::new(it, &credentials)),
         certificates,
         has_let_in,
         offline_steps: is_offline.then(|| certify_offline(&name, &call.domain)),
     })
-}
-
-/// False if the person may not know.
-async fn lacks_issuing_ca(client: &Client) -> Result<bool, ClientError> {
-    match except(ACCESS_DENIED, client.get_issuing_ca(GetIssuingCaRequest {}).await) {
-        Ok(reply) => Ok(reply.is_some_and(|it| !it.value.is_in(CaState::Active))),
-        Err(error) if error.name() == Exception::UnsupportedOperation.name() => Ok(true),
-        Err(error) => Err(error),
-    }
 }
 
 impl Action for CreateRequest {

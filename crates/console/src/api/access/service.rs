@@ -8,9 +8,9 @@ use conclave_analysis::account::CallerAccount;
 use conclave_analysis::key_query::describe_omissions;
 use conclave_client::ClientError;
 use conclave_inspect::InspectError;
-use conclave_inspect::access::{all_roles, load};
+use conclave_inspect::access::load;
 use conclave_inspect::calls::{ACCESS_DENIED, describe_key, except, search_keys};
-use conclave_inspect::enrolments::{fetch_inventory_if_any, fetch_principals};
+use conclave_inspect::enrolments::fetch_inventory_if_any;
 use conclave_kms::KeyId;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{self, KeyMetadata};
@@ -48,15 +48,6 @@ pub(in crate::api) struct SearchRequest {
 pub(in crate::api) struct RoleRequest {
     name: String,
     rights: ServiceRights,
-}
-
-#[derive(Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(in crate::api) struct Service {
-    name: String,
-    holders: Vec<String>,
-    trusts: Vec<Trust>,
-    actions: Option<Vec<String>>,
 }
 
 #[derive(Serialize)]
@@ -101,23 +92,6 @@ pub(in crate::api) struct ServiceDetails {
     trusts: Vec<Trust>,
     workload_step: Step,
     effects: Option<Vec<KeyEffect>>,
-}
-
-pub(in crate::api) async fn list(call: Call) -> CallResult<Vec<Service>> {
-    let principals = fetch_principals(call.client()).await?;
-    let mut services = Vec::new();
-    for role in all_roles(call.client()).await? {
-        if role.policies.contains_key(SERVICE_POLICY_NAME) {
-            let holders = principals.iter().filter(|it| it.roles.contains(&role.name));
-            services.push(Service {
-                name: role.name.clone(),
-                holders: holders.map(|it| it.name.clone()).collect(),
-                trusts: role.trusts.iter().map(Trust::from).collect(),
-                actions: ServiceRights::of_role(&role).map(|rights| rights.actions),
-            });
-        }
-    }
-    Ok(services)
 }
 
 /// Finds keys by a part of their alias, or one key by its id or ARN.

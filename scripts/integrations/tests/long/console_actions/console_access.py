@@ -218,7 +218,7 @@ def enrol(tab):
         tab.page.content(),
         tab.page.url,
         tab.page.evaluate(READ_STORAGE),
-        json.dumps([urls, tab.page.context.cookies(), audit("--principal lena --limit 1000")]),
+        json.dumps([urls, tab.page.context.cookies(), audit("--principal lena --limit 10000")]),
         *(log.read_text(errors="replace") for log in [*Path().glob("*.log"), *Path("demo").rglob("*.log")]),
     ]
     assert len(secret) > 32 and not [place[:200] for place in places if secret in place]

@@ -218,6 +218,8 @@ fn collect_pages(person: &Person<'_>, arn: &str) -> String {
         "certificates",
         "approvals/list",
         "services/list",
+        "team",
+        "calendar",
         "audit/list",
         "policies/review",
     ];
