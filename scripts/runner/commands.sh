@@ -227,11 +227,12 @@ build_next_version() {
   install -D "$binary" "$CONCLAVE_NEXT_BIN"
 }
 
-# upgrade_from COMMIT: a rolling upgrade from an unoptimized build of a release, and back.
+# upgrade_from COMMIT: a rolling upgrade from an unoptimized build of a release, and back; then the renewals.
 upgrade_from() {
   local binary
   binary="$(scripts/compatibility/build-release --unoptimized "$1")"
   CONCLAVE_RELEASED_BIN="$binary" ignored_tests operations::rolling_upgrade::release
+  scripts/ten_years/run --release "$binary"
 }
 
 compare_with_peers() {

@@ -176,6 +176,7 @@ STEPS = [
         "all features together, through a promotion and a restore",
         needs_root=True,
     ),
+    Check("ten-years", "scripts/ten_years/run", "ten years without the CA's key, for people who follow the calendar"),
 ]
 
 
@@ -392,7 +393,7 @@ RELEASE = [
             Check("year", YEAR, track="main"),
             # The harness runs these side by side. They have time limits, so they wait for the runs and the year.
             Check("regions", "jepsen regions outage promotion lossless fencing disaster", track="main"),
-            Check("renewal", RENEWAL, track="fourth"),
+            Check("renewal", f"{RENEWAL}; {step('ten-years').command}", track="fourth"),
         ],
         BUILDS,
     ),
