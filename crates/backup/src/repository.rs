@@ -336,6 +336,10 @@ pub(crate) fn class_of(object: &StoredObject) -> Class {
 pub(crate) fn describe_failure(object: &str, error: &io::Error) -> Defect {
     match is_outage(error) {
         true => Defect::Unreachable { object: object.to_owned(), reason: error.to_string() },
+        // Another node may delete an old backup in the middle of a read.
+        false if error.kind() == ErrorKind::NotFound => {
+            Defect::Missing { object: object.to_owned() }
+        }
         false => Defect::unreadable(object, error),
     }
 }
@@ -349,4 +353,20 @@ pub(crate) fn parse_id(id: &str) -> Option<(&str, u64)> {
 
 pub(crate) fn manifest_object(root: Root, id: &str) -> String {
     root.object(&format!("backups/{id}.manifest"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_object_that_is_deleted_during_its_read_is_missing_and_not_unread() {
+        let dir = tempfile::tempdir().unwrap();
+        let repository = Repository::open(&dir.path().to_str().unwrap().parse().unwrap()).unwrap();
+        std::fs::write(dir.path().join("old"), "content").unwrap();
+        let (mut reader, _) = repository.open_object("old", None).await.unwrap();
+        std::fs::remove_file(dir.path().join("old")).unwrap();
+        let error = reader.read_to_end(&mut Vec::new()).await.unwrap_err();
+        assert!(matches!(describe_failure("old", &error), Defect::Missing { .. }));
+    }
 }
