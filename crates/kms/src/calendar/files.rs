@@ -128,7 +128,9 @@ fn describe_configured(facts: &Facts, node: &NodeStatus, span: Span) -> Option<R
         return None;
     }
     let instead = match is_renewable {
-        true => "finish the upgrade with `conclave upgrade finalize`",
+        true => {
+            "finish the upgrade with `conclave upgrade finalize LEVEL`, as `conclave upgrade status` suggests"
+        }
         false => "enable an issuing CA with --node-lifetime",
     };
     step.text = format!(

@@ -4,7 +4,8 @@
 |---|---|
 | alice, dave, carol | valid for another year |
 | bob, pay.cy | people whose certificates have expired |
-| pay.ada, pay.ben, pay.batch | renewed; the replaced ones expired ten days ago |
+| pay.ada, pay.ben | renewed; the replaced ones expired ten days ago |
+| pay.batch | renewed today; the replaced one is still valid |
 | pay.web, and both people of shop | 19 days left |
 | pay.legacy, and both people of lab | expired ten months ago |
 | prometheus | approved by the share holders, without rights |
@@ -54,6 +55,7 @@ def start():
     for share in Path("shares").glob("operator-share-*"):
         run(f"conclave operator prove --share-file {share}")
     run("conclave backup create --to backups")
+    run("conclave certificate renew", at("pay.batch"))
     run("conclave pki request prometheus --dir new")
     run(f"conclave pki issue client prometheus --dir pki --request new/prometheus.csr --out new {SHARES}")
 
@@ -102,7 +104,6 @@ def enrol_teams():
     Path("service-keys.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": statement}))
     for role in ("pay.legacy", "pay.draft"):
         run(f"conclave role create {role} --policy service-keys.json", at("pay.ada"))
-    enrol("pay.batch", "key-user")
 
     set_lifetime(30)
     create_team("lab")
@@ -114,7 +115,8 @@ def enrol_teams():
     enrol("pay.web", "key-user")
 
     set_lifetime(398)
-    for name in ("pay.ada", "pay.ben", "pay.batch"):
+    enrol("pay.batch", "key-user")
+    for name in ("pay.ada", "pay.ben"):
         run("conclave certificate renew", at(name))
 
 
