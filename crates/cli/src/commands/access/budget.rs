@@ -65,6 +65,11 @@ impl<'a> Budget<'a> {
         self.add(KEY_BYTES + STEP_BYTES * further_steps)
     }
 
+    /// The tables of a file's roles all stay in memory while the first of them get their policies.
+    pub(super) fn add_role_tables(&mut self, count: usize) -> Result<(), CliError> {
+        self.add(2 * ITEM_BYTES * count)
+    }
+
     /// Each role has its own parsed policy, and the approvers of each trust get the text.
     pub(super) fn add_role_policy(
         &mut self,

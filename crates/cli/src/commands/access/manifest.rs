@@ -108,7 +108,9 @@ fn add_file(
         let settings = table.parse().map_err(|error| invalid(path, error))?;
         once(manifest.settings.replace(Arc::new(settings)).is_none(), "[settings]")?;
     }
-    for (name, RoleTable { description, policies, trusts }) in file.roles.unwrap_or_default() {
+    let roles = file.roles.unwrap_or_default();
+    budget.add_role_tables(roles.len())?;
+    for (name, RoleTable { description, policies, trusts }) in roles {
         if built_in_role(&name).is_some() {
             return Err(invalid(path, format!("the role {name} is built in; choose another name")));
         }
