@@ -24,7 +24,9 @@ fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
             .args(["operator", "prove", "--share-file"])
             .arg(cluster.share_file(share)));
     }
-    run(cluster.cli().args(["backup", "create", "--to"]).arg(cluster.dir.path().join("backups")));
+    // On the only node's own disk, the backup would be a problem too.
+    let backups = cluster.memory_dir.path().join("backups");
+    run(cluster.cli().args(["backup", "create", "--to"]).arg(backups));
     observer.add("", "NoSpareVoter");
 
     // Half a renewal, and a typing error.
