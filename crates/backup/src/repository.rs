@@ -363,10 +363,12 @@ mod tests {
     async fn an_object_that_is_deleted_during_its_read_is_missing_and_not_unread() {
         let dir = tempfile::tempdir().unwrap();
         let repository = Repository::open(&dir.path().to_str().unwrap().parse().unwrap()).unwrap();
-        std::fs::write(dir.path().join("old"), "content").unwrap();
-        let (mut reader, _) = repository.open_object("old", None).await.unwrap();
-        std::fs::remove_file(dir.path().join("old")).unwrap();
+        let object = "backups/old.manifest";
+        std::fs::create_dir(dir.path().join("backups")).unwrap();
+        std::fs::write(dir.path().join(object), "content").unwrap();
+        let (mut reader, _) = repository.open_object(object, None).await.unwrap();
+        std::fs::remove_file(dir.path().join(object)).unwrap();
         let error = reader.read_to_end(&mut Vec::new()).await.unwrap_err();
-        assert!(matches!(describe_failure("old", &error), Defect::Missing { .. }));
+        assert!(matches!(describe_failure(object, &error), Defect::Missing { .. }));
     }
 }
