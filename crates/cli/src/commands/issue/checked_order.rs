@@ -11,7 +11,7 @@ use crate::{error::CliError, files::read_pem_text};
 #[derive(Debug)]
 pub(crate) struct CheckedOrder {
     pub(super) subject: Subject,
-    pub(super) request_pem: String,
+    pub(crate) request_pem: String,
     pub(super) request: CertificateRequest,
 }
 
@@ -39,7 +39,7 @@ impl CheckedOrder {
         Self::new(subject, &read_pem_text(file)?)
     }
 
-    pub(super) fn to_proto(&self) -> CertificateOrder {
+    pub(crate) fn to_proto(&self) -> CertificateOrder {
         let subject = &self.subject;
         CertificateOrder {
             kind: subject.kind().to_string(),
@@ -51,7 +51,7 @@ impl CheckedOrder {
     }
 
     /// Whether `change` has this kind, name, key, hosts and region.
-    pub(super) fn matches_change(&self, change: &CertificateChange) -> bool {
+    pub(crate) fn matches_change(&self, change: &CertificateChange) -> bool {
         let subject = &self.subject;
         let has_holder = match &change.holder {
             CertificateHolder::Node { hosts, region } => {
@@ -69,7 +69,7 @@ impl CheckedOrder {
     }
 
     /// Like [`Self::matches_change`], for the result.
-    pub(super) fn matches_certificate(&self, certificate: &Identity) -> bool {
+    pub(crate) fn matches_certificate(&self, certificate: &Identity) -> bool {
         let subject = &self.subject;
         certificate.kind() == subject.kind()
             && certificate.name() == subject.name()

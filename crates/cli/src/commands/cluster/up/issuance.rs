@@ -11,17 +11,18 @@ use conclave_kms::identity::{CertificateChange, CertificateHolder, IdentityChang
 use conclave_pki::issuing::{RenewalRequest, Subject};
 use conclave_pki::{CertificateRequest, IdentityKind, verify_certificate};
 use conclave_proto::Feature;
-use conclave_proto::v1::{CertificateOrder, IssueCertificateRequest, PrepareCertificateRequest};
+use conclave_proto::v1::{IssueCertificateRequest, PrepareCertificateRequest};
 
 use super::cluster::{Cluster, count_signers};
 use crate::commands::cluster::certificates::NewFile;
 use crate::commands::cluster::install::read_if_present;
+use crate::commands::issue::checked_order::CheckedOrder;
 use crate::error::CliError;
 
 /// A certificate that a run needs.
 pub(super) struct Issuance {
     pub(super) subject: Subject,
-    request_pem: String,
+    order: CheckedOrder,
     /// Of the SubjectPublicKeyInfo, in hexadecimal.
     pub(super) key_sha256: String,
     /// The roles of a new client, which has neither a mark nor a vote. `None`: any rights.
@@ -36,11 +37,12 @@ impl Issuance {
             CliError::Usage(format!("the request of {}: {error}", subject.name()))
         })?;
         let key_sha256 = hex::encode(sha256(&[&request.public_key()]));
-        Ok(Self { subject, request_pem, key_sha256, new_roles: None, request_command: None })
+        let order = CheckedOrder::new(subject.clone(), &request_pem)?;
+        Ok(Self { subject, order, key_sha256, new_roles: None, request_command: None })
     }
 
     pub(super) fn request(&self) -> Result<CertificateRequest, CliError> {
-        Ok(CertificateRequest::from_pem(&self.request_pem)?)
+        Ok(CertificateRequest::from_pem(&self.order.request_pem)?)
     }
 
     /// The certificate as PEM, for at most `root_days` if the CA's key signs it. `None` while share
@@ -78,7 +80,7 @@ impl Issuance {
     async fn ask_issuing_ca(&self, cluster: &Cluster<'_>) -> Result<Option<String>, CliError> {
         let (directory, name) = (cluster.directory, self.subject.name());
         let request_path = directory.change_path(name, "csr");
-        NewFile::public(request_path.clone(), "", self.request_pem.clone()).write()?;
+        NewFile::public(request_path.clone(), "", self.order.request_pem.clone()).write()?;
         let status = cluster.require_status().await?;
         let is_client = self.subject.kind() == IdentityKind::Client;
         let ca = cluster.find_issuing_ca(&status).await?;
@@ -92,7 +94,7 @@ impl Issuance {
         }
 
         let client = cluster.administrator()?.client()?;
-        let order = Some(self.to_message());
+        let order = Some(self.order.to_proto());
         let prepared =
             client.prepare_certificate(PrepareCertificateRequest { order: order.clone() });
         let latest = parse_change(&prepared.await?.value.change).filter(|it| self.is_met_by(it));
@@ -121,40 +123,26 @@ impl Issuance {
         let ca = directory.read_certificate("ca")?.unwrap_or_default();
         let identity = verify_certificate(ca.as_bytes(), pem.as_bytes(), SystemTime::now())
             .map_err(CliError::UnusableCertificate)?;
-        if identity.name() != name || !self.request()?.has_key_of(&identity) {
+        if !self.order.matches_certificate(&identity) {
             return Err(CliError::Protocol("a certificate for another name or key"));
         }
         Ok(Some(pem))
     }
 
-    fn to_message(&self) -> CertificateOrder {
-        let subject = &self.subject;
-        CertificateOrder {
-            kind: subject.kind().to_string(),
-            name: subject.name().to_owned(),
-            hosts: subject.hosts().to_vec(),
-            region: subject.region().map(ToString::to_string).unwrap_or_default(),
-            request_pem: self.request_pem.clone(),
-        }
-    }
-
     /// The shares in the safe sign without a review, so the change must be exactly the ordered one.
     fn is_met_by(&self, change: &CertificateChange) -> bool {
-        let subject = &self.subject;
-        let has_holder = match (&change.holder, subject.kind()) {
-            (CertificateHolder::Node { hosts, region }, IdentityKind::Node) => {
-                hosts.as_slice() == subject.hosts()
-                    && *region == subject.region().map(ToString::to_string)
+        let has_rights = match &change.holder {
+            CertificateHolder::Node { .. } => true,
+            CertificateHolder::Principal { account: None, roles, marked, is_approver } => {
+                self.new_roles.as_ref().is_none_or(|wanted| {
+                    *wanted == roles.iter().cloned().collect::<BTreeSet<_>>()
+                        && !marked
+                        && !is_approver
+                })
             }
-            (
-                CertificateHolder::Principal { account: None, roles, marked, is_approver },
-                IdentityKind::Client,
-            ) => self.new_roles.as_ref().is_none_or(|wanted| {
-                *wanted == roles.iter().cloned().collect::<BTreeSet<_>>() && !marked && !is_approver
-            }),
-            _ => false,
+            CertificateHolder::Principal { .. } | CertificateHolder::WithoutRights => false,
         };
-        has_holder && change.name == subject.name() && change.key_sha256 == self.key_sha256
+        has_rights && self.order.matches_change(change)
     }
 }
 
