@@ -16,12 +16,15 @@ jobs:
     # The checks install Debian's packages, and the fault tests mount disks and enter namespaces.
     # A fixed version of Rust keeps a new lint from failing an unchanged commit.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: .ci/run
         env:
           # The checkout belongs to the runner's user, and git refuses that for root.

@@ -21,7 +21,7 @@ jobs:
     runs-on: ${{ matrix.system }}
     timeout-minutes: 90
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       # The program embeds text files, which must have the same bytes on every system.
       - run: git config --global core.autocrlf false && git config --global core.longpaths true
@@ -48,7 +48,7 @@ jobs:
     timeout-minutes: 180
     # The image takes its libraries from Debian, and its test enters namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     env:
       # The checkout belongs to the runner's user, and git refuses that for root.

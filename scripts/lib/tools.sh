@@ -8,9 +8,19 @@ target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 tools="$target/tools"
 # Any file that all checks can read serves as a lock.
 apt_lock="$(realpath "${BASH_SOURCE[0]}")"
-export PATH="$PATH:$tools/bin:$tools/usr/bin"
+# The folder `node` exists only if the machine's own Node.js is missing or too old.
+export PATH="$tools/node/bin:$PATH:$tools/bin:$tools/usr/bin"
 
 have() { command -v "$1" >/dev/null 2>&1; }
+
+# Debian's Node.js is too old, so a missing one comes from conda-forge.
+require_node() {
+  local major=26
+  have npm && node -e "process.exit(parseInt(process.versions.node) < $major ? 1 : 0)" 2>/dev/null && return
+  have micromamba || { echo "Node.js $major or later is needed, with npm; install it, or micromamba" >&2; exit 1; }
+  micromamba create --yes --quiet --prefix "$tools/node" --override-channels --channel conda-forge "nodejs=$major"
+  hash -r
+}
 
 # install_packages PACKAGE...: installs Debian packages, or exits with the command for an administrator.
 install_packages() {

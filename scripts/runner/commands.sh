@@ -27,9 +27,9 @@ install_tools() {
   local missing=()
   have gcc || missing+=(gcc libc6-dev)
   python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || missing+=(python3 python3-venv)
-  # For the policy simulator and the AWS SDK for JavaScript.
-  { have node && have npm; } || missing+=(nodejs npm)
   [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
+  # For the policy simulator and the AWS SDK for JavaScript.
+  require_node
   cargo nextest --version >/dev/null 2>&1 || install_nextest
   # shellcheck source=/dev/null
   . scripts/fault-tools

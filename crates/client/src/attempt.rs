@@ -50,6 +50,7 @@ pub(crate) struct FailedAttempt {
 
 /// Waits up to `limit` for the response. `gate` records whether the request has left the client.
 /// After a failure, an unsent request is withdrawn, and so is certainly not applied.
+#[expect(clippy::result_large_err, reason = "the caller takes the result apart at once")]
 pub(crate) async fn attempt<T>(
     response: impl Future<Output = Result<T, Status>>,
     gate: &SendGate,

@@ -84,7 +84,7 @@ impl HeldRoots {
     /// Builds the frame to send. A sealed node sends zeros.
     pub fn frame(&self, binding: &Binding<'_>) -> [u8; FRAME_LEN] {
         let mut frame = [0; FRAME_LEN];
-        for (slot, (epoch, root)) in frame.chunks_exact_mut(SLOT_LEN).zip(&self.0) {
+        for (slot, (epoch, root)) in frame.as_chunks_mut::<SLOT_LEN>().0.iter_mut().zip(&self.0) {
             let tag = hmac_sha256(&labels::open_proof_key(root), &labels::open_proof(binding));
             slot[..8].copy_from_slice(&epoch.bytes());
             slot[8..].copy_from_slice(&tag);
@@ -99,7 +99,7 @@ impl HeldRoots {
         binding: &Binding<'_>,
         is_active: impl Fn(EpochNumber) -> bool,
     ) -> bool {
-        for slot in frame.chunks_exact(SLOT_LEN) {
+        for slot in frame.as_chunks::<SLOT_LEN>().0 {
             let (epoch, tag) = slot.split_at(8);
             for (held, root) in &self.0 {
                 if !is_active(*held) || held.bytes() != epoch {

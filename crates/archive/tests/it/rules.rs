@@ -129,7 +129,7 @@ pub(crate) fn settle(shared: &Shared, trims: bool) {
             }
             Err(error) => {
                 shared.lock().note("stopped", &error.to_string());
-                last_error = Some(error).filter(|_| !matches!(round, Round::Scrub));
+                last_error = (!matches!(round, Round::Scrub)).then_some(error);
             }
         }
     }

@@ -98,7 +98,7 @@ impl Layout {
 
         let ports = Ports::claim(sites.len() * 3).map_err(CliError::Runtime)?;
         let mut plans = Vec::new();
-        for (site, ports) in sites.iter().zip(ports.numbers.chunks_exact(3)) {
+        for (site, ports) in sites.iter().zip(ports.numbers.as_chunks::<3>().0) {
             let Site { name, region, zone } = site.clone();
             let node_dir = dir.join(&name);
             fs::create_dir_all(&node_dir)

@@ -28,7 +28,7 @@ pub fn find_step(secret: &[u8], given: u32, unix_ms: u64) -> Option<u64> {
 pub fn secret_text(secret: &[u8]) -> String {
     const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
     let mut text = String::new();
-    for group in secret.chunks_exact(5) {
+    for group in secret.as_chunks::<5>().0 {
         let bits = group.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
         text.extend((0..8).rev().map(|n| char::from(ALPHABET[(bits >> (5 * n)) as usize & 31])));
     }

@@ -51,8 +51,8 @@ impl<const RATE: usize> Shake<RATE> {
 
 fn keccak_f(state: &mut [u8; 200]) {
     let mut a = [[0u64; 5]; 5];
-    for (i, lane) in state.chunks_exact(8).enumerate() {
-        a[i % 5][i / 5] = u64::from_le_bytes(lane.try_into().expect("a lane is 8 bytes"));
+    for (i, lane) in state.as_chunks::<8>().0.iter().enumerate() {
+        a[i % 5][i / 5] = u64::from_le_bytes(*lane);
     }
     let mut lfsr = 1u8;
     for _round in 0..24 {
@@ -85,8 +85,8 @@ fn keccak_f(state: &mut [u8; 200]) {
             lfsr = (lfsr << 1) ^ if lfsr & 0x80 == 0 { 0 } else { 0x71 };
         }
     }
-    for (i, lane) in state.chunks_exact_mut(8).enumerate() {
-        lane.copy_from_slice(&a[i % 5][i / 5].to_le_bytes());
+    for (i, lane) in state.as_chunks_mut::<8>().0.iter_mut().enumerate() {
+        *lane = a[i % 5][i / 5].to_le_bytes();
     }
 }
 

@@ -108,7 +108,7 @@ impl RequestGate {
     /// Returns whether the state was among `from`.
     fn change(&self, from: &[u8], to: u8) -> bool {
         let next = |state| from.contains(&state).then_some(to);
-        self.state.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next).is_ok()
+        self.state.try_update(Ordering::SeqCst, Ordering::SeqCst, next).is_ok()
     }
 
     /// Whether all open requests end within `limit`.

@@ -152,7 +152,7 @@ impl KeyService for TestDomain {
 
     fn admit(&self, _: &str) -> Result<(), RequestError> {
         let spend = |left: u64| left.checked_sub(1);
-        match self.admissions_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend) {
+        match self.admissions_left.try_update(Ordering::Relaxed, Ordering::Relaxed, spend) {
             Ok(_) => Ok(()),
             Err(_) => {
                 Err(RequestError::named(ErrorKind::ResourceExhausted, "ThrottlingException", ""))

@@ -8,7 +8,7 @@ import { resolve } from "node:path";
 
 const { default: Provider } = await import(createRequire(resolve("bin/oidc-provider/x")).resolve("oidc-provider"));
 const [issuer, redirect] = process.argv.slice(2);
-// Node.js 20 can deadlock if it collects garbage while `export` encodes a generated key.
+// Node.js can deadlock if it collects garbage while `export` encodes a generated key.
 const key = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { format: "jwk" } }).privateKey;
 const secret = readFileSync("client-secret", "utf8").trim();
 const provider = new Provider(issuer, {

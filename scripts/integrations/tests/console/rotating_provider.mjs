@@ -32,7 +32,7 @@ const keys = [];
 let handle;
 
 function rotate() {
-  // Node.js 20 can deadlock if it collects garbage while `export` encodes a generated key.
+  // Node.js can deadlock if it collects garbage while `export` encodes a generated key.
   const key = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { format: "jwk" } }).privateKey;
   keys.unshift({ ...key, kid: `key-${keys.length}` });
   const jwks = { keys: structuredClone(keys.slice(0, 2)) };

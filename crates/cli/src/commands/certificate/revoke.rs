@@ -110,7 +110,7 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         "name": name,
         "revoked_serials": revoked.revoked_serials,
         "other_serials": others.json,
-        "open_tokens": Some(&tokens.json).filter(|_| !others.json.is_null()),
+        "open_tokens": (!others.json.is_null()).then_some(&tokens.json),
         "deleted_access_keys": revoked.deleted_access_keys,
         "older_access_keys": revoked.older_access_keys,
         "machine_serials": revoked.machine_serials,

@@ -29,7 +29,7 @@ pub(super) async fn serve(
     let console = create_console(app, origin, args).await?;
     let Some((cert, key)) = args.tls_cert.as_ref().zip(args.tls_key.as_ref()) else {
         announcing.await;
-        return Ok(console.serve(listener, None).await);
+        match console.serve(listener, None).await {}
     };
     let (renewed, tls) = watch::channel(read_certificate(cert, key).await?.config);
     announcing.await;

@@ -59,7 +59,7 @@ fn send_often(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let left = AtomicU64::new(times);
     let tls = tls(cluster);
-    let one_more = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
+    let one_more = || left.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
     runtime.block_on(async {
         let clients: Vec<Client> = ids
             .iter()

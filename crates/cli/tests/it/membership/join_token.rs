@@ -74,7 +74,7 @@ fn a_thief_of_the_tls_key_does_not_keep_a_new_node_out() {
             let channel = peer_channel(&cluster.node(id).peer, &certificate, &ca);
             let (mut members, connected) = (MembersClient::new(channel), connected.clone());
             runtime.spawn(async move {
-                for nth in 0_u64.. {
+                for nth in 0..u64::MAX {
                     let _ = members.join(JoinRequest::default()).await;
                     if nth == 0 {
                         connected.add_permits(1);

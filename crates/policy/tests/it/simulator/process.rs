@@ -48,7 +48,7 @@ impl Simulator {
                 .args(["--fetch-retries", "1", "--fetch-timeout", "20000"])
                 .current_dir(&directory)
                 .output()
-                .expect("Node.js 20 or later is needed, with npm");
+                .expect("Node.js 26 or later is needed, with npm");
             if !output.status.success() {
                 let errors = String::from_utf8_lossy(&output.stderr);
                 assert!(UNREACHABLE.iter().any(|code| errors.contains(code)), "{errors}");

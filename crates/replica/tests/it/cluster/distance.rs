@@ -46,7 +46,7 @@ async fn distant_nodes_become_voters_of_a_busy_leader() {
     cluster.links.delay(round_trip / 2);
     // A single client makes an entry of each call.
     let load = async {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             cluster.commit(1, number).await;
         }
     };

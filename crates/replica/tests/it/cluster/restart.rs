@@ -148,7 +148,7 @@ async fn child() {
     for client in 0..4 {
         let node = node.clone();
         clients.push(tokio::spawn(async move {
-            for n in 0.. {
+            for n in 0..u64::MAX {
                 let number = base + client * 100_000 + n;
                 if let Ok(TxnOutcome::Committed(at)) = try_commit(&node, number).await {
                     let line =

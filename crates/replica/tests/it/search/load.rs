@@ -57,7 +57,7 @@ impl Load {
     pub async fn during(self: &Arc<Self>, faults: impl Future<Output = ()>) {
         let mut calls = JoinSet::new();
         let clients = async {
-            for turn in 0.. {
+            for turn in 0..usize::MAX {
                 let load = self.clone();
                 calls.spawn(async move { load.call(turn).await });
                 tokio::time::sleep(WRITE_INTERVAL).await;

@@ -61,8 +61,8 @@ impl Model for FenceModel {
             Node { process: Process::Down, log: 0, has_seen_quorum: false, early_answer: None };
         let mut world = World { nodes: [down; NODES_MAX], quorum_age: 0 };
         let tick = Event::Tick { needs_fence: self.bounds.has_goal(0) };
-        for n in 0..self.bounds.nodes {
-            world.nodes[n].process = Process::Running(self.rules.apply(Rules::start(false), tick));
+        for node in &mut world.nodes[..self.bounds.nodes] {
+            node.process = Process::Running(self.rules.apply(Rules::start(false), tick));
         }
         vec![State { world, is_unwarned: false }]
     }
