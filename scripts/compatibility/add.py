@@ -67,7 +67,7 @@ def prepare_candidate(commit: str, folder: Path) -> Candidate:
     for name in _capture("git", "ls-tree", "-r", "--name-only", commit, "proto", CHART).splitlines():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(_capture("git", "show", f"{commit}:{name}"))
-    return Candidate(binary, folder / "proto", folder / CHART, [binary.parent / "deps"])
+    return Candidate(binary, folder / "proto", folder / CHART, [binary.parent / "build"])
 
 
 def freeze_examples(

@@ -26,7 +26,7 @@ def find_libraries(paths: Sequence[Path]) -> Libraries:
     """A path is a folder of rlibs, or a file with the JSON messages of a Cargo build. The first path with a crate wins."""
     libraries: Libraries = {}
     for path in paths:
-        files = list(path.glob("*.rlib") if path.is_dir() else _read_artifacts(path))
+        files = list(path.rglob("*.rlib") if path.is_dir() else _read_artifacts(path))
         if not files:
             raise GateError(f"{path} has no library")
         for crate in set(CRATES) - libraries.keys():
@@ -42,8 +42,7 @@ def find_libraries(paths: Sequence[Path]) -> Libraries:
 
 def compile_program(source: Path, libraries: Libraries, out: Path, is_strict: bool = False) -> list[str]:
     """Returns the compiler's errors. Only a strict build has lints, because a frozen program cannot follow new ones."""
-    # Cargo links the library of a workspace member beside the folder `deps`, which has the library's dependencies.
-    folders = {folder for file in libraries.values() for folder in (file.parent, file.parent / "deps")}
+    folders = {folder for file in libraries.values() for folder in _find_dependency_folders(file)}
     argv = [
         *(["clippy-driver", "-Dwarnings"] if is_strict else ["rustc", "--cap-lints=allow"]),
         f"--edition={EDITION}",
@@ -66,6 +65,12 @@ def check_format(source: Path) -> list[str]:
 def run_program(program: Path, client: Client) -> list[str]:
     outcome = processes.run([program], client.cwd, client.env)
     return [f"the program fails with {outcome}"] if outcome.code != 0 else []
+
+
+def _find_dependency_folders(library: Path) -> set[Path]:
+    """Cargo writes each library to `build/PACKAGE/HASH/out`, and links that of a workspace member beside `build`."""
+    build = library.parents[3] if library.match("build/*/*/out/*") else library.parent / "build"
+    return {library.parent, *(file.parent for file in build.glob("*/*/out/lib*"))}
 
 
 def _read_artifacts(messages: Path) -> Iterable[Path]:

@@ -21,8 +21,15 @@ pub const CONTROL_VARIABLE: &str = "CONCLAVE_HSM_FAULTS";
 /// If the module was not built.
 pub fn module_path() -> PathBuf {
     let test = std::env::current_exe().expect("the test binary has a path");
-    let dir = test.parent().expect("the test binary is in a directory");
-    let path = dir.join("libconclave_hsm_faults.so");
-    assert!(path.exists(), "{} was not built; depend on conclave-hsm-faults", path.display());
-    path
+    // Cargo writes each build of a package to `build/PACKAGE/HASH/out`, and tells no test where
+    // the library of a dependency is. It has just brought the right build up to date.
+    let packages = test.ancestors().nth(4).expect("the test binary is in Cargo's build directory");
+    let builds = packages.join(env!("CARGO_PKG_NAME"));
+    let entries = std::fs::read_dir(&builds).into_iter().flatten().flatten();
+    let modules = entries.map(|build| build.path().join("out/libconclave_hsm_faults.so"));
+    let built = modules.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)));
+    let Some((_, newest)) = built.max() else {
+        panic!("{} has no module; depend on conclave-hsm-faults", builds.display())
+    };
+    newest
 }
