@@ -339,7 +339,11 @@ impl Metrics {
     }
 
     pub fn value(&self, name: &str) -> u64 {
-        let line = self.0.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
-        line.unwrap_or_else(|| panic!("no {name} in {}", self.0)).trim().parse().unwrap()
+        self.find(name).unwrap_or_else(|| panic!("no {name} in {}", self.0))
+    }
+
+    pub fn find(&self, name: &str) -> Option<u64> {
+        let line = self.0.lines().find_map(|line| line.strip_prefix(&format!("{name} ")))?;
+        Some(line.trim().parse().unwrap())
     }
 }

@@ -217,9 +217,8 @@ fn a_scraper_near_its_end_is_listed_and_reported_until_it_is_replaced() {
             (is_reported == (count > 0)).then_some(())
         });
         wait_for("the leader's scan", LONG, || {
-            let counted =
-                Metrics::of(&cluster, "n1").value("conclave_client_expiring_certificates");
-            (counted == count).then_some(())
+            let counted = Metrics::of(&cluster, "n1").find("conclave_client_expiring_certificates");
+            (counted == Some(count)).then_some(())
         });
     };
     scrape_until(SystemTime::now() + HOUR);
