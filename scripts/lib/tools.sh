@@ -45,13 +45,15 @@ unpack_packages() (
   for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$tools"; done
 )
 
-# Prints the directory with the LLVM tools that fit the Rust compiler.
+# Prints the directory with the LLVM tools that fit the Rust compiler. Those of an older LLVM refuse its profiles.
 llvm_tools() {
-  local major
-  major="$(rustc -vV | grep -oP '^LLVM version: \K[0-9]+')"
-  [ -x "$tools/llvm-$major/bin/llvm-profdata" ] ||
-    micromamba create --quiet --yes --prefix "$tools/llvm-$major" --override-channels --channel conda-forge "llvm-tools=$major" >&2 || return
-  echo "$tools/llvm-$major/bin"
+  local folder
+  folder="$(dirname "$(rustc --print target-libdir)")/bin"
+  [ -x "$folder/llvm-profdata" ] || rustup component add llvm-tools >&2 || {
+    echo "The tools of the compiler's LLVM are needed (rustup component add llvm-tools)" >&2
+    return 1
+  }
+  echo "$folder"
 }
 
 # python_venv GROUP: prints the path of a virtual environment with a group of scripts/pyproject.toml.
