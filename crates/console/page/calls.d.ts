@@ -1168,6 +1168,10 @@ export type SignIn = {
    */
   until_ms: number | null,
   /**
+   * The end of a replaced certificate that still works, although the present one does not.
+   */
+  replaced_until_ms: number | null,
+  /**
    * The due rows of its certificates and access keys.
    */
   due: Array<CalendarRow>,

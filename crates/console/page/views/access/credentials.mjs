@@ -18,19 +18,25 @@ export function principalCell({ name, is_marked }) {
 export function signInCell(signIn) {
   if (!signIn) return h("span.muted", {}, "unknown");
   const { state, until_ms, due } = signIn;
+  const replaced = describeReplaced(signIn);
   const others = due.length > 0 && `${count(due.length, "credential")} due`;
   switch (state) {
     case "locked-out":
-      return [badge("locked out", "bad"), notes(until_ms !== null && `since ${day(until_ms)}`)];
+      return [badge("locked out", "bad"), notes(until_ms !== null && `since ${day(until_ms)}`, replaced)];
     case "unseen":
       return badge("no certificate seen");
     case "access-key":
-      return [badge("only an access key", others ? "warn" : "good"), notes(others)];
+      return [badge("only an access key", others || replaced ? "warn" : "good"), notes(others, replaced)];
     case "certificate":
       if (until_ms && due.some((row) => row.serial && row.end_ms === until_ms))
         return [badge(`expires ${timeFromNow(until_ms)}`, "warn"), notes(`on ${day(until_ms)}`)];
       return [badge("can sign in", others ? "warn" : "good"), notes(others || `until ${day(until_ms ?? 0)}`)];
   }
+}
+
+/** @param {SignIn} signIn */
+function describeReplaced({ replaced_until_ms }) {
+  return replaced_until_ms !== null && `A replaced certificate still works until ${day(replaced_until_ms)}.`;
 }
 
 /**
@@ -51,8 +57,10 @@ export function signInWarnings({ name, sign_in }) {
   const cause = until_ms
     ? `Its last certificate ended ${timeFromNow(until_ms)}, on ${day(until_ms)}.`
     : "It has no valid certificate.";
+  const replaced = describeReplaced(sign_in);
   return [
     state === "locked-out" && notice("bad", `${name} is locked out`, cause),
+    replaced && notice("warn", replaced, "Revoke it too, if it may have leaked."),
     due.length > 0 && card("Due in the calendar", inBatches(due, DUE_BATCH, dueList)),
   ];
 }

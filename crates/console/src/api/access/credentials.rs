@@ -33,6 +33,8 @@ pub(in crate::api) struct SignIn {
     state: SignInState,
     /// The end of its last certificate, if known.
     until_ms: Option<u64>,
+    /// The end of a replaced certificate that still works, although the present one does not.
+    replaced_until_ms: Option<u64>,
     /// The due rows of its certificates and access keys.
     due: Vec<CalendarRowJson>,
 }
@@ -108,11 +110,17 @@ impl Credentials {
         let mut rows: Vec<_> = self.rows_of(&principal.name).filter(is_of_principal).collect();
         let known = self.certificates_of(&principal.name);
         let known = known.filter(|it| is_client_certificate(it) && !it.has_no_rights);
-        let last_known_ms = known.map(last_valid_ms).max();
+        let (valid, ended): (Vec<_>, Vec<_>) =
+            known.partition(|it| it.is_in(CertificateState::Valid));
+        let last_valid_ms_of =
+            |all: Vec<&CertificateInfo>| all.into_iter().map(last_valid_ms).max();
         // A replaced certificate can outlast the one that its holder has now.
-        let until_ms = rows.iter().map(|row| row.end_ms).max().or(last_known_ms);
+        let until_ms = rows.iter().map(|row| row.end_ms).max().or_else(|| last_valid_ms_of(ended));
+        let has_certificate = rows.iter().any(|row| !row.has_ended(now_ms));
+        let replaced_until_ms =
+            last_valid_ms_of(valid).filter(|ms| !has_certificate && now_ms <= *ms);
         let keys = &principal.access_keys;
-        let state = if rows.iter().any(|row| !row.has_ended(now_ms)) {
+        let state = if has_certificate {
             SignInState::Certificate
         } else if keys.iter().any(|key| key.expires_ms == 0 || now_ms < key.expires_ms) {
             SignInState::AccessKey
@@ -129,6 +137,7 @@ impl Credentials {
         Some(SignIn {
             state,
             until_ms: until_ms.filter(|ms| *ms != 0),
+            replaced_until_ms,
             due: due.map(|row| self.calendar.row_to_json(row)).collect(),
         })
     }
@@ -257,6 +266,31 @@ mod tests {
             let expected = (state, until.map(|day| day * DAY_MS), due);
             assert_eq!((found.state, found.until_ms, found.due.len()), expected, "{held:?}");
         }
+    }
+
+    #[test]
+    fn a_replaced_certificate_that_outlasts_a_revocation_is_reported() {
+        // The second serial is two renewals after the first, and both depend on the name.
+        let name = || "key-user".to_owned();
+        let principal = PrincipalInfo { name: name(), ..app() };
+        let first = CertificateInfo {
+            name: name(),
+            ..certificate("77bd7b9ae8d800ef313d3a61a3fff8c6", TODAY + 200)
+        };
+        let revoked = CertificateInfo {
+            name: name(),
+            state: "revoked".to_owned(),
+            revoked_ms: (TODAY - 1) * DAY_MS,
+            ..certificate("6f6e9448b0286b000002967bbbe8184e28af5660", TODAY + 300)
+        };
+        let inventory = [first, revoked];
+        let describe = |count: usize| {
+            credentials(&principal, &inventory[..count]).describe_sign_in(&principal).unwrap()
+        };
+        assert_eq!(describe(1).replaced_until_ms, None);
+        let found = describe(2);
+        assert_eq!(found.until_ms, Some((TODAY - 1) * DAY_MS));
+        assert_eq!(found.replaced_until_ms, Some((TODAY + 200) * DAY_MS));
     }
 
     #[test]
