@@ -1,6 +1,7 @@
 """The provider `oidc-provider` changes its signing key under boto3, a team console and forged tokens."""
 
 import os
+import re
 import signal
 import threading
 import time
@@ -114,7 +115,7 @@ def check_rotations(cluster: Cluster, provider: Server, open_console: Callable[[
     assert set(forgeries) == {REFUSED}, forgeries
     [issuer] = conclave("issuer list")["issuers"]
     assert [key["kid"] for key in issuer["keys"]] == ["key-2", "key-3"]
-    assert '"issuer-' not in doctor()
+    assert not issuer_findings(), doctor()
     ok(f"three new keys: {logins.total()} logins and the old sessions work, beside {len(forgeries)} forged tokens")
     return kms
 
@@ -164,7 +165,7 @@ def check_stop(cluster: Cluster, token: str, kms: Any) -> None:
 
 def check_fixed_keys(cluster: Cluster, token: str) -> None:
     run(f"conclave issuer set-keys staff --keys jwks.json {cluster.share_flags}")
-    wait_for("the end of the findings", lambda: '"issuer-' not in doctor())
+    wait_for("the end of the findings", lambda: not issuer_findings())
     node = cluster.nodes[0]
     assert login_status(cluster, node, token) == "200 ok"
     before = count_unknown_keys(cluster, node)
@@ -243,6 +244,11 @@ def login_status(cluster: Cluster, node: Node, token: str) -> str:
 
 def doctor() -> str:
     return attempt("conclave doctor --output json").stdout
+
+
+def issuer_findings() -> list[str]:
+    """The calendar's row `issuer-ca` is no finding."""
+    return re.findall(r'"issuer-(?!ca")[a-z-]+"', doctor())
 
 
 def count_unknown_keys(cluster: Cluster, node: Node) -> int:

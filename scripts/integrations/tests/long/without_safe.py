@@ -55,8 +55,9 @@ def main():
     run("conclave backup create --to backups")
     assert list_problems(at("cy")) == set()
     # Nobody has proved a share, on which the way back from the loss of the HSMs rests.
+    # The guide's steps leave the key journal off.
     problems = list_problems(PLATFORM["alice"])
-    assert problems <= {"share-not-proved", "too-few-operators"}, problems
+    assert problems <= {"share-not-proved", "too-few-operators", "journal-off"}, problems
     ok("all nodes renew their certificates and restart without people")
 
 
