@@ -1,5 +1,6 @@
 //! The pod and the volume of each node.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -10,6 +11,8 @@ use crate::{error::CliError, output::printable};
 
 /// A new pod may wait for a volume and for the image.
 const START_WAIT_MAX: Duration = Duration::from_secs(300);
+/// Longer than the grace period of a pod.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Waiting would not help against these states of a container.
 const HOPELESS: [&str; 3] = ["ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"];
 
@@ -71,9 +74,29 @@ impl Release {
     /// node, which is unready until it is added.
     pub(super) async fn delete_pods(&self, nodes: &[&str]) -> Result<(), CliError> {
         let names: Vec<_> = nodes.iter().map(|node| self.pod_name(node)).collect();
-        let mut words = vec!["delete", "pods", "--ignore-not-found"];
+        let mut words = vec!["pods", "--ignore-not-found"];
         words.extend(names.iter().map(String::as_str));
-        self.tools.kubectl(&words).await.map(drop)
+        let old = self.read_uids(&words).await?;
+        // kubectl can wait for ever if a new pod takes the name before its watch begins.
+        self.tools.kubectl(&[&["delete", "--wait=false"][..], &words].concat()).await?;
+        let deadline = Instant::now() + STOP_WAIT_MAX;
+        while !self.read_uids(&words).await?.is_disjoint(&old) {
+            if Instant::now() >= deadline {
+                return Err(CliError::NotDone(format!(
+                    "a deleted pod does not end; see `kubectl --namespace {} describe pods {}`",
+                    self.tools.namespace,
+                    names.join(" ")
+                )));
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
+    async fn read_uids(&self, selection: &[&str]) -> Result<BTreeSet<String>, CliError> {
+        let get = ["get", "--no-headers", "--output=custom-columns=UID:.metadata.uid"];
+        let table = self.tools.kubectl(&[&get[..], selection].concat()).await?;
+        Ok(table.split_whitespace().map(str::to_owned).collect())
     }
 }
 
