@@ -330,6 +330,7 @@ fn hint_for(
         }
         (Some(RefusalCause::UnknownKeyMaterial), _) => "See `conclave key rotation list KEY`.",
         (Some(RefusalCause::UnknownKey), _) => "See `conclave key list`.",
+        (Some(RefusalCause::KeyDestroyed), _) => "See `conclave key tombstone KEY_ID`.",
         (Some(RefusalCause::UnusableMaterial), _) => return None,
         (Some(RefusalCause::NotPrimary), _) => {
             "Only a key from `conclave key create --multi-region` can have replicas. For a replica, \
@@ -365,6 +366,13 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn the_ciphertext_of_a_destroyed_key_is_not_called_damaged() {
+        let cause = Some(RefusalCause::KeyDestroyed);
+        let hint = hint_for(cause, Some(Exception::InvalidCiphertext), "").unwrap();
+        assert!(!hint.contains("damaged"), "{hint}");
+    }
 
     #[test]
     fn a_refused_rotation_names_the_call_for_a_transit_key() {

@@ -177,6 +177,7 @@ pub use model::key_state::KeyState;
 pub use model::records::{RecordError, canary, check_record, encode_principal};
 pub use model::refusal::Refusal;
 pub use model::refusal::account::AccountRefusal;
+pub use model::refusal::destroyed::DestroyedKey;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::integration::IntegrationRefusal;
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};

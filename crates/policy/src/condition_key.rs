@@ -194,6 +194,9 @@ condition_keys! {
         DaysSinceLastUse: "conclave:DaysSinceLastUse", Number, SINGLE,
             Only(&[&["kms:DisableKey", "kms:ScheduleKeyDeletion", "kms:DeleteImportedKeyMaterial"]]),
             "Whole days since the last use of the key. Absent if the key was never used. For a deletion, 0 while the key has stored keys.";
+        DaysUnusedBeforeExemption: "conclave:DaysUnusedBeforeExemption", Number, SINGLE,
+            Only(&[&["kms:TagResource", "kms:UntagResource", "kms:ReplicateKey"]]),
+            "Whole days since the last use of the key, or 0 while it has stored keys. Set only if the request would exempt a used key or its new replica from the deletion protection.";
         Roles: "conclave:Roles", Text, LIST,
             Only(&[&["conclave:CreatePrincipal", "conclave:SetPrincipalRoles", "conclave:RequestRole"],
                    &["conclave:CreateEnrolmentToken"]]),
@@ -226,6 +229,7 @@ impl ConditionKey {
             | Self::XksOperation
             | Self::XksSourceVpc
             | Self::XksSourceVpce => Some(Feature::Xks),
+            Self::DaysUnusedBeforeExemption => Some(Feature::ProtectionExceptions),
             _ => None,
         }
     }

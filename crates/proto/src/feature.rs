@@ -131,6 +131,12 @@ define_features! {
     RevokedNodes: 26, "the revocation of a removed node's certificates";
     /// A token gives a marked person a new key. An older node would suspend it for good.
     ReplacedPeople: 26, "a token for the new key of a person";
+    /// Members sweep their files, and a tombstone notes its erasure. An older node would stop at the record of the sweeps.
+    Erasure: 26, "the proof of an erasure";
+    /// A tag exempts keys from the deletion protection. An older node would let anybody add that tag.
+    ProtectionExceptions: 26, "an exception to the deletion protection";
+    /// A policy names the version of a ciphertext's key. An older node would ignore such a Deny.
+    KeyVersionConditions: 26, "the condition key conclave:KeyVersion";
 }
 
 impl Feature {

@@ -12,6 +12,8 @@ text_enum! {
     RefusalCause {
         /// The key does not exist.
         UnknownKey = "unknown-key",
+        /// The ciphertext belongs to a key that the caller's account has destroyed.
+        KeyDestroyed = "key-destroyed",
         /// The key has no material with this id.
         UnknownKeyMaterial = "unknown-key-material",
         /// The alias does not exist.

@@ -277,7 +277,8 @@ fn with_check<T>(entry: &Entry, past: &AccessCheck, decide: impl FnOnce(&Check<'
         approvals: count_approvals(entry),
         mfa_age_seconds: recorded(ConditionKey::MfaAge).filter(|age| *age != u64::from(u32::MAX)),
         days_since_use: recorded(ConditionKey::DaysSinceLastUse)
-            .or_else(|| recorded(ConditionKey::TrailingDaysWithoutKeyUsage)),
+            .or_else(|| recorded(ConditionKey::TrailingDaysWithoutKeyUsage))
+            .or_else(|| recorded(ConditionKey::DaysUnusedBeforeExemption)),
         member_region: text(MEMBER_REGION).map(String::as_str),
         values: &Context::default(),
     })

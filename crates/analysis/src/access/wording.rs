@@ -117,6 +117,9 @@ pub fn settings_text(settings: &AccessSettings) -> String {
         ("approval threshold", settings.approval_threshold.to_string()),
         ("approval lifetime", duration(settings.approval_lifetime_seconds)),
     ]);
+    if let Some(tag) = settings.deletion_protection_except.as_ref().filter(|tag| !tag.is_empty()) {
+        text += &lines([("deletion protection exempts the tag", tag.clone())]);
+    }
     if let days @ 1.. = settings.access_key_days() {
         text += &lines([("access key lifetime", format!("{days} days"))]);
     }

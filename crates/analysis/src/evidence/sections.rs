@@ -334,9 +334,14 @@ impl Evidence<'_> {
             ("Approvers", approvers),
             (
                 "Deletion protection",
-                match settings.deletion_protection_days {
-                    0 => "off".to_owned(),
-                    days => format!("{days} days after the last use"),
+                match (settings.deletion_protection_days, settings.deletion_protection_except()) {
+                    (0, _) => "off".to_owned(),
+                    (days, "") => format!("{days} days after the last use"),
+                    (days, tag) => {
+                        format!(
+                            "{days} days after the last use, except for keys with the tag {tag}"
+                        )
+                    }
                 },
             ),
         ]);

@@ -23,6 +23,7 @@ fn common_parameters(action: &str) -> Option<&'static [&'static str]> {
             "Version",
             "Mode",
             "DeletionProtectionDays",
+            "DeletionProtectionExcept",
             "ApprovalThreshold",
             "ApprovalLifetimeSeconds",
             "AccessKeyDays",

@@ -10,6 +10,7 @@ mod certificates;
 mod common;
 mod credentials;
 mod every_request;
+mod exempt_keys;
 mod formats;
 mod grants;
 mod import;

@@ -1,6 +1,7 @@
 //! Responses and errors, in Vault's JSON.
 
 use conclave_kms::Exception;
+use conclave_proto::RefusalCause;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
@@ -70,6 +71,7 @@ impl From<CallError> for TransitError {
             _ if error.is(Exception::AccessDenied) => {
                 (StatusCode::FORBIDDEN, "permission denied: ")
             }
+            _ if error.has_cause(RefusalCause::KeyDestroyed) => (StatusCode::BAD_REQUEST, ""),
             _ if error.is(Exception::InvalidCiphertext) || error.is(Exception::IncorrectKey) => (
                 StatusCode::BAD_REQUEST,
                 "cipher: message authentication failed; give the key, context and associated_data of the encryption: ",

@@ -288,7 +288,7 @@ impl Plan {
         )
     }
 
-    fn put_settings(&mut self, new: &Arc<Settings>) -> Result<(), InvalidPlan> {
+    fn put_settings(&mut self, new: &Settings) -> Result<(), InvalidPlan> {
         let old = self.model.settings.info().clone();
         let changed_days = new.info().access_key_days.filter(|days| *days != old.access_key_days());
         if changed_days.is_some() {
@@ -297,14 +297,29 @@ impl Plan {
             supported.map_err(|too_early| InvalidPlan(too_early.to_string()))?;
         }
         let access_key_days = changed_days.or(old.access_key_days);
-        let info =
-            v1::AccessSettings { version: old.version, access_key_days, ..new.info().clone() };
+        let given = new.info().deletion_protection_except.clone();
+        let changed_tag = given.filter(|tag| tag.as_str() != old.deletion_protection_except());
+        if changed_tag.is_some() {
+            let supported =
+                conclave_proto::Feature::ProtectionExceptions.require(self.model.feature_level);
+            supported.map_err(|too_early| InvalidPlan(too_early.to_string()))?;
+        }
+        let info = v1::AccessSettings {
+            version: old.version,
+            access_key_days,
+            deletion_protection_except: changed_tag
+                .or_else(|| old.deletion_protection_except.clone()),
+            ..new.info().clone()
+        };
         if info != old {
+            // Unlike `new`, these have the values that the files leave unchanged.
+            let planned = Settings::parse(info.clone())
+                .map_err(|refusal| invalid("settings", refusal.to_string()))?;
             let (old, text) = (settings_text(&old), settings_text(&info));
             let call =
                 Call::PutAccessSettings(v1::PutAccessSettingsRequest { settings: Some(info) });
             self.push("settings", "*", call, &old, &text)?;
-            self.model.settings = Arc::clone(new);
+            self.model.settings = Arc::new(planned);
         }
         Ok(())
     }

@@ -43,6 +43,7 @@ struct TomlFile {
 struct SettingsTable {
     mode: Option<String>,
     deletion_protection_days: Option<u32>,
+    deletion_protection_except: Option<String>,
     approvers: Vec<String>,
     threshold: u32,
     approval_lifetime: Option<String>,
@@ -216,6 +217,7 @@ impl SettingsTable {
             deletion_protection_days: self
                 .deletion_protection_days
                 .unwrap_or(default.deletion_protection_days),
+            deletion_protection_except: self.deletion_protection_except,
             schedules,
             approvers: self.approvers,
             approval_threshold: self.threshold,

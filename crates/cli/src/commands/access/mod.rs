@@ -7,6 +7,7 @@
 pub(crate) mod apply;
 pub(crate) mod approval;
 mod budget;
+mod exempt_keys;
 mod manifest;
 pub(crate) mod mfa;
 pub(crate) mod policy;

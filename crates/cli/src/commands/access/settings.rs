@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use conclave_analysis::access::settings_text;
 use conclave_client::Client;
 use conclave_inspect::access::load_settings;
+use conclave_kms::access::ProtectionException;
 use conclave_proto::Feature;
 use conclave_proto::v1::{
     AccessSettings, EndRoleRequest, GiveRoleRequest, PutAccessSettingsRequest, RequestRoleRequest,
@@ -13,6 +14,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
+use super::exempt_keys::report_exempt_keys;
 use crate::{
     app::App,
     commands::operator::approvals::{ApprovalArgs, give_role},
@@ -71,6 +73,13 @@ pub(crate) struct SetArgs {
     /// Forbid the deletion of a key that was used in the last DAYS days; 0 ends the protection.
     #[arg(long, value_name = "DAYS", value_parser = count_of::<u32>(DAY, 0..=u32::MAX.into()))]
     deletion_protection_days: Option<u32>,
+    /// Let keys with this tag be deleted while they are in use. The protection then also forbids
+    /// adding the tag to a key in use.
+    #[arg(long, value_name = "TAG=VALUE", value_parser = ProtectionException::parse)]
+    deletion_protection_except: Option<ProtectionException>,
+    /// Remove the exception to the deletion protection.
+    #[arg(long, conflicts_with = "deletion_protection_except")]
+    no_deletion_protection_except: bool,
     /// A principal who may approve requests; repeat for several. Replaces all approvers.
     #[arg(long = "approver", value_name = "NAME")]
     approvers: Vec<String>,
@@ -99,6 +108,12 @@ impl SetArgs {
         if self.no_approvers || !self.approvers.is_empty() {
             settings.approvers = self.approvers;
         }
+        if let Some(exception) = self.deletion_protection_except {
+            settings.deletion_protection_except = Some(exception.to_string());
+        }
+        if self.no_deletion_protection_except {
+            settings.deletion_protection_except = Some(String::new());
+        }
         set(&mut settings.mode, self.mode);
         set(&mut settings.deletion_protection_days, self.deletion_protection_days);
         set(&mut settings.approval_threshold, self.threshold.or(self.no_approvers.then_some(0)));
@@ -118,9 +133,14 @@ pub(crate) async fn run(app: &App, command: AccessCommand) -> Result<(), CliErro
             if args.access_key_days.is_some_and(|days| days != 0) {
                 require_feature(app, Feature::ExpiringAccessKeys).await?;
             }
+            let mut matching_keys = None;
+            if let Some(exception) = &args.deletion_protection_except {
+                require_feature(app, Feature::ProtectionExceptions).await?;
+                matching_keys = report_exempt_keys(app, exception).await?;
+            }
             let mut settings = load_settings(&app.client_without_request_id()?).await?;
             args.change(&mut settings);
-            put(app, settings).await
+            put_with_count(app, settings, matching_keys).await
         }
         AccessCommand::Request(args) => request_role(app, &client, args).await,
         AccessCommand::End { role, principal } => {
@@ -156,12 +176,23 @@ async fn request_role(app: &App, client: &Client, args: RequestArgs) -> Result<(
 
 /// Stores and shows changed settings. The service refuses the change if the version is outdated.
 pub(super) async fn put(app: &App, settings: AccessSettings) -> Result<(), CliError> {
+    put_with_count(app, settings, None).await
+}
+
+/// `matching_keys` is the number of keys with the tag of a new exception.
+async fn put_with_count(
+    app: &App,
+    settings: AccessSettings,
+    matching_keys: Option<usize>,
+) -> Result<(), CliError> {
     let request = PutAccessSettingsRequest { settings: Some(settings.clone()) };
     let reply =
         app.wait("storing the settings", app.client()?.put_access_settings(request)).await?;
-    app.show(&with_meta(to_json(&settings), &reply), |out| {
-        write!(out, "{}", settings_text(&settings))
-    })
+    let mut shown = to_json(&settings);
+    if let Some(count) = matching_keys {
+        shown["matching_keys"] = json!(count);
+    }
+    app.show(&with_meta(shown, &reply), |out| write!(out, "{}", settings_text(&settings)))
 }
 
 pub(super) fn to_json(settings: &AccessSettings) -> Value {
@@ -169,9 +200,11 @@ pub(super) fn to_json(settings: &AccessSettings) -> Value {
         let Schedule { days, opens, minutes, time_zone } = schedule;
         json!({ "name": name, "days": days, "opens": opens, "minutes": minutes, "time_zone": time_zone })
     });
+    let exception = settings.deletion_protection_except.as_deref().filter(|tag| !tag.is_empty());
     json!({
         "mode": settings.mode,
         "deletion_protection_days": settings.deletion_protection_days,
+        "deletion_protection_except": exception,
         "approvers": settings.approvers,
         "approval_threshold": settings.approval_threshold,
         "approval_lifetime_seconds": settings.approval_lifetime_seconds,

@@ -99,18 +99,25 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
         }
         None => args.resource.clone().unwrap_or_else(|| "*".to_owned()),
     };
-    let entry = args.to_entry(&model);
+    let mut entry = args.to_entry(&model);
+    let may_exempt = model.settings.protection_exception().is_some()
+        && ConditionKey::DaysUnusedBeforeExemption.applies_to(args.action);
+    if may_exempt {
+        entry.parameters.extend(args.tag_parameters());
+    }
     let mut days_since_use = None;
     let is_planned = manifest.keys.keys().any(|alias| {
         current.key(alias).is_none()
             && model.key(alias).is_some_and(|key| key.metadata.arn == resource)
     });
-    if ConditionKey::TrailingDaysWithoutKeyUsage.applies_to(args.action) && !is_planned {
+    let reads_last_use =
+        may_exempt || ConditionKey::TrailingDaysWithoutKeyUsage.applies_to(args.action);
+    if reads_last_use && !is_planned {
         let request = GetKeyLastUsageRequest { key_id: resource.clone() };
         let last = client.get_key_last_usage(request).await?.value.key_last_usage;
         days_since_use = last.map(|last| entry.time_ms.saturating_sub(last.timestamp_ms) / DAY_MS);
         let is_parent = current.key(&resource).is_some_and(|key| key.metadata.stored_key_count > 0);
-        if is_parent && endangers_stored_keys(args.action) {
+        if is_parent && (may_exempt || endangers_stored_keys(args.action)) {
             days_since_use = Some(0);
         }
     }
@@ -162,6 +169,21 @@ impl SimulateArgs {
             context.insert(key, values);
         }
         Ok(context)
+    }
+
+    /// The tags that `--value` gives to the request, as parameters of its audit entry.
+    fn tag_parameters(&self) -> Vec<audit::Pair> {
+        let is_removal = self.action == "kms:UntagResource";
+        let mut parameters = Vec::new();
+        for Pair { name, value } in &self.values {
+            let (tag, value) = match (ConditionKey::parse(name), name.split_once('/')) {
+                (Some(ConditionKey::TagKeys), _) if is_removal => (value.as_str(), String::new()),
+                (Some(ConditionKey::RequestTag(_)), Some((_, tag))) => (tag, value.clone()),
+                _ => continue,
+            };
+            parameters.push(audit::Pair { name: format!("Tag.{tag}"), value });
+        }
+        parameters
     }
 
     /// The audit entry that a node would write for the request.

@@ -16,7 +16,7 @@ use crate::engine::audit_fields::Target;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
 use crate::model::access::{
-    BuiltInRole, DELETION_PROTECTION, Facts, KeyFacts, MEMBER_REGION, deny_meaning,
+    BuiltInRole, Facts, KeyFacts, MEMBER_REGION, deny_meaning, is_protection,
 };
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
@@ -214,9 +214,10 @@ impl Check {
             }
         };
         // Only a caller who could otherwise delete the key may learn that the key is in use.
-        if evaluation.verdict.decided_by == [DELETION_PROTECTION] {
+        if matches!(&evaluation.verdict.decided_by[..], [only] if is_protection(only)) {
             let mut unused = evaluation.context.clone();
             unused.insert(ConditionKey::DaysSinceLastUse, Vec::new());
+            unused.insert(ConditionKey::DaysUnusedBeforeExemption, Vec::new());
             let verdict = policies.evaluate(&request, &unused, None);
             if verdict.outcome != Outcome::Allow {
                 evaluation.verdict = verdict;
@@ -301,9 +302,12 @@ impl Check {
                 aliases = txn.reads.aliases_of(key)?;
                 aliases.extend(self.planned_alias.clone());
             }
+            let is_exempting = is_read(ConditionKey::DaysUnusedBeforeExemption)
+                && self.key().is_some_and(|it| self.facts(txn, subject).exempts_key(&it.tags));
             if is_read(ConditionKey::DaysSinceLastUse)
                 && !self.is_for_pending_material(txn, subject)
                 || is_read(ConditionKey::TrailingDaysWithoutKeyUsage)
+                || is_exempting
             {
                 let last = txn.reads.unguarded_last_use(key);
                 let created_ms = self.key.as_ref().map_or(0, |(key, _)| key.created_ms);
@@ -313,7 +317,9 @@ impl Check {
                 // A further use leaves the value 0 unchanged, and a busy key would fail every guard.
                 if days_since_use != Some(0) {
                     txn.reads.guard_last_use(key, last.as_ref());
-                    if endangers_stored_keys(&self.action) && txn.reads.has_stored_keys(key) {
+                    if (is_exempting || endangers_stored_keys(&self.action))
+                        && txn.reads.has_stored_keys(key)
+                    {
                         days_since_use = Some(0);
                     }
                 }

@@ -9,7 +9,9 @@ use conclave_policy::{Layer, Outcome};
 use super::check::{Check, Evaluation};
 use super::subject::Subject;
 use crate::engine::txn_builder::TxnBuilder;
-use crate::model::access::{BuiltInRole, DELETION_PROTECTION, EMERGENCY_APPROVAL, built_in_role};
+use crate::model::access::{
+    BuiltInRole, EMERGENCY_APPROVAL, EXEMPTION_PROTECTION, built_in_role, is_protection,
+};
 use crate::model::action::{Action, Scope};
 use crate::model::refusal::Refusal;
 
@@ -74,13 +76,14 @@ pub(super) fn lacks_people(
     }
 }
 
-/// Denies a request because of `check`. `approval_hint` is set if approvals would allow the request.
+/// Denies a request because of `check`. `cause` is set if approvals would allow the request, or if
+/// the key was destroyed.
 pub(super) fn denied(
     txn: &TxnBuilder<'_>,
     subject: &Subject,
     check: &Check,
     evaluation: &Evaluation,
-    approval_hint: Option<String>,
+    cause: Option<String>,
     approval_id: Option<[u8; 16]>,
 ) -> Refusal {
     let (principal, roles) = (subject.principal.name.clone(), &subject.principal.roles);
@@ -99,12 +102,17 @@ pub(super) fn denied(
     let tags_new_key = check.resource == "*" && check.action == Action::TagResource.policy_name();
     let statement = evaluation.verdict.decided_by.first().map_or("", String::as_str);
     let stored_keys = check.key_id().map_or(0, |key| txn.reads.unguarded_count_stored_keys(key));
-    let hint = approval_hint.unwrap_or_else(|| match evaluation.verdict.outcome {
-        _ if statement == DELETION_PROTECTION && stored_keys > 0 => format!(
+    let hint = cause.unwrap_or_else(|| match evaluation.verdict.outcome {
+        _ if statement == EXEMPTION_PROTECTION => format!(
+            "because the key is in use, and the tag {} would exempt it from the deletion protection. Give new keys the tag \
+             when you create them. For this key, an operator must pause the protection",
+            subject.settings.info().deletion_protection_except()
+        ),
+        _ if is_protection(statement) && stored_keys > 0 => format!(
             "because the key has stored keys ({stored_keys}), which clients may need at their next start. Destroy them, and \
              repeat the request after their final deletion; see `conclave stored-key list KEY --destroyed`"
         ),
-        _ if statement == DELETION_PROTECTION => format!(
+        _ if is_protection(statement) => format!(
             "because the key was used in the last {} days, or a restore has lost its uses of that time. Disable the key, and repeat the \
              request when that time has passed",
             subject.settings.info().deletion_protection_days

@@ -80,8 +80,8 @@ pub(crate) fn authorize(
         let mut explanation = String::new();
         if !evaluation.is_allowed() && refusal.is_none() {
             explanation = check.explain(txn, &subject, &mut evaluation)?;
-            refusal =
-                Some(denial::denied(txn, &subject, check, &evaluation, hint.take(), approval_id));
+            let cause = hint.take().or(check.explain_destruction(txn, &subject)?);
+            refusal = Some(denial::denied(txn, &subject, check, &evaluation, cause, approval_id));
         }
         let (allowed, values) = (evaluation.is_allowed(), evaluation.audit_values());
         let named = std::mem::take(&mut txn.entry.checks[position]);

@@ -7,12 +7,12 @@
 
 use conclave_policy::AccessRequest;
 
-use super::check::Check;
+use super::check::{Check, Evaluation, evaluate_all};
 use super::subject::Subject;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::{Action, Scope};
-use crate::model::key_ref::KeyRef;
+use crate::model::key_ref::{KeyId, KeyRef};
 use crate::model::refusal::account::AccountRefusal;
 
 /// Refuses an allowed request for a shared key whose account is suspended. A grant can still end.
@@ -57,6 +57,26 @@ impl Check {
         };
         check.named = key_ref.is_alias().then(|| key_ref.arn(txn.domain));
         Ok(check)
+    }
+
+    /// The cause of a further account's denial, if a ciphertext names a key that this account has
+    /// destroyed. As in the first account, only a caller whose roles allow the decryption learns it.
+    pub(super) fn explain_destruction(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+    ) -> Result<Option<String>, DecideError> {
+        let is_decryption = matches!(self.action.as_str(), "kms:Decrypt" | "kms:ReEncryptFrom");
+        if !is_decryption || !self.is_missing || self.other_account.as_deref() != Some("") {
+            return Ok(None);
+        }
+        let Some(key) = self.resource.rsplit('/').next().and_then(KeyId::parse) else {
+            return Ok(None);
+        };
+        let Some(destroyed) = txn.find_destruction(key)? else { return Ok(None) };
+        let own = [Self::new(self.action.clone(), self.resource.clone())];
+        let is_allowed = evaluate_all(txn, subject, &own, 0)?.iter().all(Evaluation::is_allowed);
+        Ok(is_allowed.then(|| format!("because the key was destroyed on {}", destroyed.time())))
     }
 
     /// In the first account, the operation reports the missing key if the roles allow the action,

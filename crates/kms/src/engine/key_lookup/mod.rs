@@ -3,6 +3,8 @@
 //! An operation sees a key of another account only if the authorization has found it *shared* with
 //! the caller. For every other foreign key, it gets the refusal for a key that does not exist.
 
+mod destroyed;
+
 use std::sync::Arc;
 
 use conclave_policy::AccountId;

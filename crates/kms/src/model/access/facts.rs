@@ -121,6 +121,15 @@ impl<'a> Facts<'a> {
         items.map(str::to_owned).collect()
     }
 
+    /// Whether the request would exempt a key with these `tags`, or its new replica, from the
+    /// deletion protection.
+    pub(crate) fn exempts_key(&self, tags: &[(String, String)]) -> bool {
+        let Some(exception) = self.settings.protection_exception() else { return false };
+        let present: Pairs<'_> =
+            tags.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        exception.is_gained(self.action, &present, &with_prefix(&self.entry.parameters, "Tag."))
+    }
+
     fn values(&self, key: &ConditionKey) -> Vec<String> {
         let names = |pairs: Pairs<'_>| pairs.iter().map(|(name, _)| (*name).to_owned()).collect();
         match key {
@@ -180,6 +189,9 @@ impl<'a> Facts<'a> {
             }
             K::MultiRegionKeyType => is_multi_region().then(|| "PRIMARY".to_owned())?,
             K::DaysSinceLastUse => self.key?.days_since_use?.to_string(),
+            K::DaysUnusedBeforeExemption => {
+                self.key.filter(|key| self.exempts_key(key.tags))?.days_since_use?.to_string()
+            }
             K::TrailingDaysWithoutKeyUsage => {
                 self.key?.days_since_use.unwrap_or(self.key?.age_days).to_string()
             }

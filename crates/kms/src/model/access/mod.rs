@@ -8,6 +8,7 @@ mod built_in;
 mod enrolment;
 mod facts;
 mod meaning;
+mod protection;
 mod role;
 mod settings;
 
@@ -21,6 +22,8 @@ pub use enrolment::{
 };
 pub use facts::{Facts, KeyFacts, MEMBER_REGION};
 pub use meaning::deny_meaning;
+pub use protection::ProtectionException;
+pub(crate) use protection::{EXEMPTION_PROTECTION, is_protection};
 pub use role::Role;
 pub use settings::Settings;
-pub(crate) use settings::{APPROVERS_MAX, DELETION_PROTECTION, EMERGENCY_APPROVAL};
+pub(crate) use settings::{APPROVERS_MAX, EMERGENCY_APPROVAL};

@@ -7,13 +7,12 @@ use conclave_input::time::DAY_SECS;
 use conclave_policy::{IdentityPolicy, Mode, Policy, PolicyKind, Schedule};
 use conclave_proto::{record, v1};
 
+use super::protection::{ProtectionException, protection_statements};
 use crate::model::principal::{PrincipalName, check_name};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::{check_len, check_number, truncated};
 use crate::model::refusal::invalid::Invalid;
 
-/// The statement that protects keys in use, as named in a verdict.
-pub(crate) const DELETION_PROTECTION: &str = "role:*/settings#DeletionProtection";
 /// The statement that demands approvals for a temporary role, as named in a verdict.
 pub(crate) const EMERGENCY_APPROVAL: &str = "role:*/settings#ApproveTemporaryRoles";
 
@@ -30,6 +29,7 @@ pub struct Settings {
     info: v1::AccessSettings,
     /// In the order of `info.schedules`.
     schedules: Vec<Schedule>,
+    exception: Option<ProtectionException>,
     policy: Policy,
 }
 
@@ -93,13 +93,22 @@ impl Settings {
             let schedule = Schedule::parse(days, opens, *minutes, time_zone);
             schedules.push(schedule.map_err(|error| invalid(error.to_string()))?);
         }
-        let policy = Policy::parse(&policy_text(&info), PolicyKind::Identity)?;
-        Ok(Self { mode, info, schedules, policy })
+        let exception = match info.deletion_protection_except() {
+            "" => None,
+            text => Some(ProtectionException::parse(text)?),
+        };
+        let policy = Policy::parse(&policy_text(&info, exception.as_ref()), PolicyKind::Identity)?;
+        Ok(Self { mode, info, schedules, exception, policy })
     }
 
     /// The settings as a message.
     pub fn info(&self) -> &v1::AccessSettings {
         &self.info
+    }
+
+    /// The tag that exempts keys from the deletion protection.
+    pub fn protection_exception(&self) -> Option<&ProtectionException> {
+        self.exception.as_ref()
     }
 
     /// The policy of every principal.
@@ -130,6 +139,8 @@ impl Settings {
             approval_threshold: stored.approval_threshold,
             approval_lifetime_seconds: stored.approval_lifetime_seconds,
             access_key_days: Some(stored.access_key_days).filter(|days| *days != 0),
+            deletion_protection_except: Some(stored.deletion_protection_except)
+                .filter(|tag| !tag.is_empty()),
         })
     }
 
@@ -151,13 +162,15 @@ impl Settings {
             approval_threshold: info.approval_threshold,
             approval_lifetime_seconds: info.approval_lifetime_seconds,
             access_key_days: self.info.access_key_days(),
+            deletion_protection_except: info.deletion_protection_except.unwrap_or_default(),
         }
     }
 }
 
 /// A temporary role needs an approval even without approvers. Then only operators can give the role.
-fn policy_text(settings: &v1::AccessSettings) -> String {
-    let (days, threshold) = (settings.deletion_protection_days, settings.approval_threshold);
+fn policy_text(settings: &v1::AccessSettings, exception: Option<&ProtectionException>) -> String {
+    let protection = protection_statements(settings.deletion_protection_days, exception);
+    let threshold = settings.approval_threshold;
     let role_threshold = threshold.max(1);
     format!(
         r#"{{"Version": "2012-10-17", "Statement": [
@@ -167,9 +180,7 @@ fn policy_text(settings: &v1::AccessSettings) -> String {
   {{"Sid": "OwnPrincipal", "Effect": "Allow", "Resource": "arn:aws:iam::*:user/${{aws:username}}",
     "Action": ["conclave:CreateAccessKey", "conclave:DeleteAccessKey", "conclave:EnrollMfa",
                "conclave:VerifyMfa", "conclave:EndRole", "conclave:RenewCertificate"]}},
-  {{"Sid": "DeletionProtection", "Effect": "Deny", "Resource": "*",
-    "Action": ["kms:ScheduleKeyDeletion", "kms:DeleteImportedKeyMaterial"],
-    "Condition": {{"NumericLessThan": {{"conclave:DaysSinceLastUse": {days}}}}}}},
+  {protection},
   {{"Sid": "ApproveTemporaryRoles", "Effect": "Deny", "Action": "conclave:RequestRole", "Resource": "*",
     "Condition": {{"NumericLessThan": {{"conclave:Approvals": {role_threshold}}}}}}},
   {{"Sid": "ApproveEnrolment", "Effect": "Deny", "Action": "conclave:CreateEnrolmentToken", "Resource": "*",

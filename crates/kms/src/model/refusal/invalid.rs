@@ -132,6 +132,11 @@ pub enum Invalid {
     Name { of: &'static str, given: String },
     #[error("schedule '{name}': {reason}")]
     Schedule { name: String, reason: String },
+    #[error(
+        "{given:?} cannot be the exception to the deletion protection; give a tag as NAME=VALUE, \
+         with ASCII letters, digits and _.:/=+-@, and a name that does not begin with aws:"
+    )]
+    ProtectionException { given: String },
     #[error("an approval id has 32 hex digits; see `conclave approval list`")]
     ApprovalId,
     #[error("the signature does not match the approval request and the caller's certificate")]

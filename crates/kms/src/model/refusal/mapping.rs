@@ -33,6 +33,7 @@ impl Refusal {
             Self::InvalidKeyRef { .. }
             | Self::ForeignArn { .. }
             | Self::UnknownKey { .. }
+            | Self::NamedKeyDestroyed(_)
             | Self::UnknownAlias { .. }
             | Self::NotDestroyed { .. }
             | Self::UnknownPrincipal { .. }
@@ -87,7 +88,9 @@ impl Refusal {
             | Self::TemporaryRoleLimit { .. }
             | Self::GranteeLimit { .. }
             | Self::AliasLimit { .. } => Exception::LimitExceeded,
-            Self::InvalidCiphertext | Self::MaterialError(_) => Exception::InvalidCiphertext,
+            Self::InvalidCiphertext | Self::CiphertextKeyDestroyed(_) | Self::MaterialError(_) => {
+                Exception::InvalidCiphertext
+            }
             Self::IncorrectKey => Exception::IncorrectKey,
             Self::KeyUsage { .. } | Self::IncompatibleAlgorithm { .. } => {
                 Exception::InvalidKeyUsage
@@ -127,7 +130,9 @@ impl Refusal {
             Self::InvalidKeyRef { .. }
             | Self::ForeignArn { .. }
             | Self::UnknownKey { .. }
+            | Self::NamedKeyDestroyed(_)
             | Self::NotDestroyed { .. } => RefusalCause::UnknownKey,
+            Self::CiphertextKeyDestroyed(_) => RefusalCause::KeyDestroyed,
             Self::UnknownKeyMaterial { .. } => RefusalCause::UnknownKeyMaterial,
             Self::UnknownAlias { .. } => RefusalCause::UnknownAlias,
             Self::UnknownGrant { .. } => RefusalCause::UnknownGrant,

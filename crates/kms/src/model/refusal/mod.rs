@@ -6,6 +6,7 @@
 pub(crate) mod account;
 pub(crate) mod bounds;
 pub(crate) mod certificate;
+pub(crate) mod destroyed;
 pub(crate) mod exception;
 pub(crate) mod identity;
 pub(crate) mod integration;
@@ -24,6 +25,7 @@ use conclave_proto::{Feature, RefusalCause, TooEarly};
 
 use self::account::AccountRefusal;
 use self::certificate::CertificateRefusal;
+use self::destroyed::DestroyedKey;
 use self::exception::Exception;
 use self::identity::IdentityRefusal;
 use self::integration::IntegrationRefusal;
@@ -77,6 +79,9 @@ pub enum Refusal {
     ForeignArn { region: String },
     #[error("Key '{arn}' does not exist")]
     UnknownKey { arn: String },
+    /// [`Self::UnknownKey`] in a decryption, for a key that the caller's account has destroyed.
+    #[error("{0}")]
+    NamedKeyDestroyed(DestroyedKey),
     #[error("Alias {arn} is not found.")]
     UnknownAlias { arn: String },
     #[error("Principal '{name}' does not exist")]
@@ -316,6 +321,9 @@ pub enum Refusal {
     /// context. The cases are indistinguishable.
     #[error("")]
     InvalidCiphertext,
+    /// The ciphertext's header names a key that the caller's account has destroyed.
+    #[error("{0}")]
+    CiphertextKeyDestroyed(DestroyedKey),
     /// The ciphertext does not belong to the key named in the request.
     #[error("The key ID in the request does not identify a CMK that can perform this operation.")]
     IncorrectKey,

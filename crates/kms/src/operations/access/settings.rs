@@ -56,6 +56,9 @@ impl PutAccessSettings {
         if info.access_key_days() != 0 {
             txn.require(Feature::ExpiringAccessKeys)?;
         }
+        if self.settings.protection_exception().is_some() {
+            txn.require(Feature::ProtectionExceptions)?;
+        }
         // Only principals of the first account: another account's operators would control them.
         for approver in &info.approvers {
             let principal = find_principal(txn, approver)?;
@@ -85,6 +88,9 @@ impl Operation for PutAccessSettings {
         audit.put("Version", &info.version.to_string());
         audit.put("Mode", &info.mode);
         audit.put("DeletionProtectionDays", &info.deletion_protection_days.to_string());
+        if let Some(tag) = info.deletion_protection_except.as_deref() {
+            audit.put("DeletionProtectionExcept", if tag.is_empty() { "none" } else { tag });
+        }
         audit.put("Approvers", &info.approvers.join(","));
         audit.put("ApprovalThreshold", &info.approval_threshold.to_string());
         audit.put("ApprovalLifetimeSeconds", &info.approval_lifetime_seconds.to_string());
@@ -111,12 +117,15 @@ impl WriteOperation for PutAccessSettings {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         self.check(txn)?;
         let info = self.settings.info();
-        // An older client knows no lifetime, and must not lift it.
-        let access_key_days =
-            info.access_key_days.unwrap_or(txn.reads.settings()?.info().access_key_days());
+        // An older client knows neither the lifetime nor the exception, and must not change them.
+        let old = txn.reads.settings()?;
+        let access_key_days = info.access_key_days.unwrap_or(old.info().access_key_days());
+        let given = info.deletion_protection_except.as_deref();
+        let exception = given.unwrap_or(old.info().deletion_protection_except());
         let stored = record::AccessSettings {
             version: info.version + 1,
             access_key_days,
+            deletion_protection_except: exception.to_owned(),
             ..self.settings.to_stored()
         };
         txn.put_message(ACCESS_SETTINGS, &stored);

@@ -139,14 +139,17 @@ pub(crate) fn decrypt(
     let envelope = envelope.ok_or(Refusal::InvalidCiphertext)?;
     let id = envelope.header.key;
     if let Some(key_ref) = &params.key {
-        let named = txn.resolve_key(key_ref)?;
+        let named = txn.resolve_key(key_ref).map_err(|it| txn.explain_missing_key(key_ref, it))?;
         txn.add_resource(txn.key_arn(&named));
         if named.id != id {
             return Err(Refusal::IncorrectKey.into());
         }
     }
-    let key = match txn.find_key(&KeyRef::in_any_account(id)) {
-        Err(Abort::Refused(_)) => return Err(Refusal::InvalidCiphertext.into()),
+    let key_ref = KeyRef::in_any_account(id);
+    let key = match txn.find_key(&key_ref) {
+        Err(Abort::Refused(_)) => {
+            return Err(txn.explain_missing_key(&key_ref, Refusal::InvalidCiphertext.into()));
+        }
         found => found?,
     };
     txn.use_key(&key, KeyUsage::EncryptDecrypt, action)?;
@@ -176,7 +179,8 @@ fn decrypt_transit(
     let Some(key_ref) = &params.key else {
         return Err(IntegrationRefusal::TransitCiphertext("names no key; give the key too").into());
     };
-    let key = txn.find_usable_key(key_ref, KeyUsage::EncryptDecrypt, action)?;
+    let key = txn.find_usable_key(key_ref, KeyUsage::EncryptDecrypt, action);
+    let key = key.map_err(|it| txn.explain_missing_key(key_ref, it))?;
     let algorithm = params.algorithm.name();
     if params.algorithm != EncryptionAlgorithm::SymmetricDefault {
         return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
@@ -195,7 +199,8 @@ fn decrypt_oaep(
     oaep: Oaep,
     params: &DecryptParams,
 ) -> Result<DecryptOutput, Abort> {
-    let key = txn.find_usable_key(key_ref, KeyUsage::EncryptDecrypt, action)?;
+    let key = txn.find_usable_key(key_ref, KeyUsage::EncryptDecrypt, action);
+    let key = key.map_err(|it| txn.explain_missing_key(key_ref, it))?;
     let (algorithm, spec) = (params.algorithm.name(), key.spec.name());
     let (version, current) = txn.current_version(&key)?;
     let Some(KeyPair::RsaDecrypt(_)) = key.pair(version) else {

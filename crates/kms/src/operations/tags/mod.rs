@@ -1,4 +1,4 @@
-//! Tags for organizing keys. Tags have no effect on authorization.
+//! Tags for organizing keys. Policies, residency rules and the deletion protection can test them.
 
 mod list_resource_tags;
 mod tag_resource;

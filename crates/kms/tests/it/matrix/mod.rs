@@ -284,8 +284,10 @@ fn outcome(service: &mut Service, row: &str, key: &Key, other: &Key) -> String {
     let may = |(_, of): &&(&str, &str)| roles.iter().any(|role| role.name() == *of);
     let caller = service.caller(PRINCIPALS.iter().find(may).map_or(KEEPER, |(who, _)| who));
     let Err(refusal) = service.call_as(&caller, &request).reply else { return OK.to_owned() };
-    refusal_text(&refusal)
-        .replace(&format!("arn:aws:kms:eu:{}:key/{}", common::ACCOUNT, key.id), "KEY")
+    let mut text = refusal_text(&refusal);
+    // Leaves out the time of a destruction.
+    text.truncate(text.find(" on 20").unwrap_or(text.len()));
+    text.replace(&format!("arn:aws:kms:eu:{}:key/{}", common::ACCOUNT, key.id), "KEY")
         .replace(&format!("arn:aws:kms:eu:{}:{}", common::ACCOUNT, key.alias), "ALIAS")
 }
 

@@ -12,6 +12,9 @@ const NO_NAME: &str = "NotFoundException: Alias ALIAS is not found.";
 const NO_TOMB: &str =
     "NotFoundException: Key 'KEY' has no tombstone: the key still exists or never existed";
 const NO_BLOB: &str = "InvalidCiphertextException: ";
+const GONE: &str = "NotFoundException: Key 'KEY' does not exist, because it was destroyed";
+const GONE_BLOB: &str =
+    "InvalidCiphertextException: Key 'KEY' does not exist, because it was destroyed";
 const AWS: &str =
     "UnsupportedOperationException: KEY origin is AWS_KMS which is not valid for this operation.";
 const EXT: &str =
@@ -54,10 +57,10 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     // For a key pending deletion, AWS KMS raises DisabledException or KMSInvalidStateException.
     // Conclave always raises KMSInvalidStateException.
     ("Encrypt", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
-    // The ciphertext of a missing key looks like any invalid ciphertext.
-    ("Decrypt", [OK, DIS, DEL, NO_BLOB, NO_BLOB], [OK, DIS, DEL, IMP, NO_BLOB]),
-    ("Decrypt, named", [OK, DIS, DEL, NONE, NO_BLOB], [OK, DIS, DEL, IMP, NONE]),
-    ("ReEncrypt, from", [OK, DIS, DEL, NO_BLOB, NO_BLOB], [OK, DIS, DEL, IMP, NO_BLOB]),
+    // The ciphertext of a missing key is invalid. Unlike AWS KMS, Conclave names a destruction.
+    ("Decrypt", [OK, DIS, DEL, GONE_BLOB, NO_BLOB], [OK, DIS, DEL, IMP, GONE_BLOB]),
+    ("Decrypt, named", [OK, DIS, DEL, GONE, NO_BLOB], [OK, DIS, DEL, IMP, GONE]),
+    ("ReEncrypt, from", [OK, DIS, DEL, GONE_BLOB, NO_BLOB], [OK, DIS, DEL, IMP, GONE_BLOB]),
     ("ReEncrypt, to", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
     ("GenerateDataKey", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
     ("GenerateDataKeyWithoutPlaintext", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),

@@ -1,6 +1,7 @@
 //! Keys, aliases and grants in several accounts, and the rule across accounts.
 
 mod affected;
+mod destroyed;
 mod formats;
 mod grants;
 mod hidden;
