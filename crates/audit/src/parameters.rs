@@ -1,6 +1,6 @@
 //! The parameters of entries that one crate writes and another crate reads.
 
-use conclave_proto::audit::Entry;
+use conclave_proto::audit::{Entry, Pair};
 
 /// The first alias of a new key.
 pub const ALIAS: &str = "Alias";
@@ -19,6 +19,12 @@ pub const ACCOUNT: &str = "Account";
 pub const ALL_ACCOUNTS: &str = "*";
 /// The ARN of a ciphertext's or a grant token's key, if the caller must not learn its account.
 pub const UNSHARED_KEY: &str = "UnsharedKey";
+/// The version of a symmetric key that encrypts, or that a ciphertext names.
+pub const KEY_VERSION: &str = "KeyVersion";
+/// The [`KEY_VERSION`] of the old ciphertext in a ReEncrypt.
+pub const SOURCE_KEY_VERSION: &str = "SourceKeyVersion";
+/// The [`KEY_VERSION`] of the new ciphertext in a ReEncrypt.
+pub const DESTINATION_KEY_VERSION: &str = "DestinationKeyVersion";
 /// The domain that gets a replica.
 pub const REPLICA_REGION: &str = "ReplicaRegion";
 /// The number of versions of a key that leave for a linked domain.
@@ -101,6 +107,12 @@ const STEP: &str = "step";
 /// The value of the parameter `name`.
 pub fn parameter<'a>(entry: &'a Entry, name: &str) -> Option<&'a str> {
     entry.parameters.iter().find(|pair| pair.name == name).map(|pair| pair.value.as_str())
+}
+
+/// Whether a parameter is the version of a key. An older node records none, so two entries of the
+/// same request can differ in such a parameter.
+pub fn is_key_version(pair: &Pair) -> bool {
+    [KEY_VERSION, SOURCE_KEY_VERSION, DESTINATION_KEY_VERSION].contains(&pair.name.as_str())
 }
 
 macro_rules! define_steps {

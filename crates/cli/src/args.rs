@@ -180,7 +180,7 @@ pub(crate) enum Command {
     ///
     /// The key is optional. If a key is given, ciphertexts of other keys are refused.
     Decrypt(commands::crypto::decrypt::DecryptArgs),
-    /// Encrypt small ciphertexts under another key or context, inside the cluster.
+    /// Encrypt small ciphertexts again, or under another key, inside the cluster.
     ReEncrypt(commands::crypto::re_encrypt::ReEncryptArgs),
     /// Generate a data key, to encrypt any amount of data locally.
     DataKey(commands::crypto::data_key::DataKeyArgs),
@@ -303,6 +303,7 @@ mod tests {
             ("re-encrypt --to k --context a=1 --to-context a=1", ""),
             ("re-encrypt --to k --lines --request-id a", "no effect with --lines"),
             ("re-encrypt --to k --context a=1", "no encryption context"),
+            ("re-encrypt --context a=1", ""),
             ("grant list k --grantee=", "counts as absent"),
             ("backup create --to s3://bucket/a", ""),
             ("backup create --to s3:/bucket/a", "a directory on this machine"),

@@ -106,7 +106,11 @@ fn warn_of_ignored_flags(line: &CommandLine, warnings: &mut Vec<String>) {
     if line.has("domain-id") && line.command == "dev" {
         warnings.push("--domain-id has no effect on `conclave dev`, which creates a new domain; --domain-name sets the name".to_owned());
     }
-    if line.command == "re-encrypt" && line.has("context") && !line.has("to-context") {
+    if line.command == "re-encrypt"
+        && line.has("to")
+        && line.has("context")
+        && !line.has("to-context")
+    {
         warnings.push("the new ciphertext has no encryption context; to keep the context, repeat each pair with --to-context".to_owned());
     }
 }

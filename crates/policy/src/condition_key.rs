@@ -185,6 +185,8 @@ condition_keys! {
         XksSourceVpc: "conclave:XksSourceVpc", Text, SINGLE, XKS, "Over XKS: the caller's VPC, if the call has used a VPC endpoint.";
         XksSourceVpce: "conclave:XksSourceVpce", Text, SINGLE, XKS, "Over XKS: the id of that VPC endpoint.";
 
+        KeyVersion: "conclave:KeyVersion", Number, SINGLE, Only(&[&["kms:Decrypt", "kms:ReEncryptFrom"]]),
+            "The version of the symmetric key in the ciphertext, also over XKS and for Vault's ciphertexts. Absent for an RSA key and for GetStoredKey.";
         NodeRegion: "conclave:NodeRegion", Text, SINGLE, All,
             "The region in the certificate of the deciding node. Empty if the certificate has no region.";
         Schedules: "conclave:Schedules", Text, LIST, All, "The names of the open schedules. Absent if no schedule is open.";
@@ -230,6 +232,7 @@ impl ConditionKey {
             | Self::XksSourceVpc
             | Self::XksSourceVpce => Some(Feature::Xks),
             Self::DaysUnusedBeforeExemption => Some(Feature::ProtectionExceptions),
+            Self::KeyVersion => Some(Feature::KeyVersionConditions),
             _ => None,
         }
     }

@@ -53,6 +53,23 @@ async fn many_probes_share_one_check_but_a_disable_stops_the_next_use() {
 }
 
 #[tokio::test]
+async fn a_denied_version_does_not_decrypt() {
+    let (cluster, key, provider) = start(HOUR);
+    let stored = encrypt(&provider).await;
+    for (version, is_allowed) in [(2, true), (1, false)] {
+        let policy = serde_json::json!({ "Statement": [
+            { "Effect": "Allow", "Principal": "*", "Action": "kms:*", "Resource": "*" },
+            { "Effect": "Deny", "Principal": "*", "Action": "kms:Decrypt", "Resource": "*",
+              "Condition": { "NumericEquals": { "conclave:KeyVersion": version } } },
+        ]});
+        let policy = policy.to_string();
+        let request = v1::PutKeyPolicyRequest { key_id: key.clone(), policy, ..Default::default() };
+        cluster.domain.call::<v1::PutKeyPolicyResponse>("admin", request).unwrap();
+        assert_eq!(decrypt(&provider, stored.clone()).await.is_ok(), is_allowed);
+    }
+}
+
+#[tokio::test]
 async fn a_further_account_uses_its_own_key_and_no_other() {
     let (first, foreign, _) = start(HOUR);
     let operators = vec!["pay.ada".to_owned(), "pay.ben".to_owned()];

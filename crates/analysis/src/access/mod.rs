@@ -18,6 +18,7 @@ mod service;
 mod stand_in;
 mod step;
 mod transit_notes;
+mod unknown_versions;
 mod wording;
 
 pub use across::warnings_before_write;

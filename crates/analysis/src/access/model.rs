@@ -228,6 +228,11 @@ impl Model {
         self.decide(check, false).allowed
     }
 
+    /// Whether a statement about the request of `check` has a condition on `key`.
+    pub(super) fn reads(&self, check: &Check<'_>, key: &ConditionKey) -> bool {
+        self.decide(check, false).values.iter().any(|(read, _)| read == key)
+    }
+
     /// Decides, and explains a denial. The explanation costs many evaluations.
     pub fn explain(&self, check: &Check<'_>) -> Decision {
         self.decide(check, true)

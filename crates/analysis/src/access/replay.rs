@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use super::{
     model::{Check, Key, Model},
     reach::{Reach, Selection},
+    unknown_versions::{UnknownVersions, find_check_without_version},
 };
 use crate::text::{escaped, indented, key_id, utc};
 
@@ -78,6 +79,7 @@ pub struct Replay {
     repeats: RepeatDetector,
     /// The number of the requests whose caller or key is in another account.
     across_accounts: u64,
+    unknown_versions: UnknownVersions,
     report: ReplayReport,
 }
 
@@ -106,6 +108,7 @@ impl Replay {
             examples: BTreeMap::new(),
             repeats: RepeatDetector::default(),
             across_accounts: 0,
+            unknown_versions: UnknownVersions::default(),
             report: ReplayReport::default(),
         }
     }
@@ -206,6 +209,11 @@ impl Replay {
             let roles = keys.flat_map(|key| key.roles_allowed_in(account)).collect();
             entry.roles = roles;
         }
+        if let Some(past) = find_check_without_version(&entry).filter(|_| !is_repeat)
+            && with_check(&entry, past, |it| self.planned.reads(it, &ConditionKey::KeyVersion))
+        {
+            self.unknown_versions.add(&entry, past);
+        }
         let first_denial = |model: &Model| {
             entry.checks.iter().position(|past| !with_check(&entry, past, |it| model.allows(it)))
         };
@@ -231,7 +239,10 @@ impl Replay {
 
     /// Explains only one request of each group, because an explanation costs many evaluations.
     pub fn finish(self) -> ReplayReport {
-        let Self { planned, examples, repeats, across_accounts, mut report, .. } = self;
+        let Self {
+            planned, examples, repeats, across_accounts, unknown_versions, mut report, ..
+        } = self;
+        report.warnings.extend(unknown_versions.into_warnings());
         report.warnings.extend(repeats.note());
         report.warnings.extend((across_accounts > 0).then(|| {
             format!(

@@ -102,6 +102,32 @@ pub(super) const WORDS: &[&str] = &[
     "local",
 ];
 
+/// The words that follow [`WORDS`] in [`Dictionary::WithKeyVersions`].
+pub(super) const VERSION_WORDS: &[&str] =
+    &["KeyVersion", "SourceKeyVersion", "DestinationKeyVersion"];
+
+/// The words that a writer may use. A reader knows all of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Dictionary {
+    /// The words that every reader of packed entries knows.
+    #[default]
+    Original,
+    /// Also the names of the parameters with a key's version.
+    WithKeyVersions,
+}
+
+impl Dictionary {
+    /// The number of the word `text`.
+    pub(super) fn find(self, text: &[u8]) -> Option<u8> {
+        let found = find_word(text);
+        if found.is_some() || self == Self::Original {
+            return found;
+        }
+        let position = VERSION_WORDS.iter().position(|word| word.as_bytes() == text)?;
+        Some((WORDS.len() + position) as u8)
+    }
+}
+
 /// A hash table with linear probing, whose slots hold positions in [`WORDS`]. Not a stored format.
 static WORD_SLOTS: [Option<u8>; 256] = {
     let mut slots: [Option<u8>; 256] = [None; 256];

@@ -22,6 +22,7 @@ mod text;
 
 use prost::encoding::WireType;
 
+pub use self::dictionary::Dictionary;
 use self::text::{TextReader, TextWriter};
 use crate::entry::MAX_ENTRY;
 use crate::wire::{
@@ -31,12 +32,17 @@ use crate::wire::{
 /// The first byte of a packed entry. No protobuf message begins with this byte.
 const MARK: u8 = 1;
 
+/// Like [`pack_with`], for every reader of packed entries.
+pub fn pack(entry: &[u8]) -> Option<Vec<u8>> {
+    pack_with(entry, Dictionary::Original)
+}
+
 /// Packs the canonical encoding of an entry. `None` if the entry has a field that the packed form
 /// lacks, or would not become shorter.
-pub fn pack(entry: &[u8]) -> Option<Vec<u8>> {
+pub fn pack_with(entry: &[u8], dictionary: Dictionary) -> Option<Vec<u8>> {
     let mut packed = Vec::with_capacity(entry.len() / 2);
     packed.push(MARK);
-    pack_message(ENTRY, entry, &mut TextWriter::default(), &mut packed)?;
+    pack_message(ENTRY, entry, &mut TextWriter::new(dictionary), &mut packed)?;
     // An entry that does not unpack would be lost for good, so check before the write.
     (packed.len() <= entry.len() && unpack(&packed)? == entry).then_some(packed)
 }

@@ -19,7 +19,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 
-use super::dictionary::{GAPS_MAX, TEMPLATES, WORDS, find_word};
+use super::dictionary::{Dictionary, GAPS_MAX, TEMPLATES, VERSION_WORDS, WORDS};
 use super::notation::{
     UUID_TEXT_LEN, parse_hex_byte, parse_uuid, push_address, push_decimal, push_hex, push_uuid,
 };
@@ -41,16 +41,21 @@ const REMEMBERED_MAX: usize = (FIRST_TEMPLATE - FIRST_REPEAT) as usize;
 const ADDRESS_TEXT_MAX: usize = 47;
 
 const _: () = assert!(TEMPLATES.len() <= (FIRST_WORD - FIRST_TEMPLATE) as usize);
-const _: () = assert!(WORDS.len() <= 256 - FIRST_WORD as usize);
+const _: () = assert!(WORDS.len() + VERSION_WORDS.len() <= 256 - FIRST_WORD as usize);
 
 /// Packs the texts of one entry.
 #[derive(Default)]
 pub(super) struct TextWriter<'a> {
     remembered: [&'a [u8]; REMEMBERED_MAX],
     count: usize,
+    dictionary: Dictionary,
 }
 
 impl<'a> TextWriter<'a> {
+    pub(super) fn new(dictionary: Dictionary) -> Self {
+        Self { dictionary, ..Self::default() }
+    }
+
     pub(super) fn write(&mut self, text: &'a [u8], out: &mut Vec<u8>) {
         if let Some(code) = self.known_code(text) {
             return out.push(code);
@@ -78,7 +83,7 @@ impl<'a> TextWriter<'a> {
 
     /// The code of a word or a repetition. No text is both, because words are not remembered.
     fn known_code(&self, text: &[u8]) -> Option<u8> {
-        if let Some(position) = find_word(text) {
+        if let Some(position) = self.dictionary.find(text) {
             return Some(FIRST_WORD + position);
         }
         let repeated = self.remembered[..self.count].iter().position(|earlier| *earlier == text);
@@ -260,7 +265,9 @@ impl TextReader {
 }
 
 fn word(code: u8) -> Option<&'static [u8]> {
-    Some(WORDS.get(usize::from(code - FIRST_WORD))?.as_bytes())
+    let number = usize::from(code - FIRST_WORD);
+    let word = WORDS.get(number).or_else(|| VERSION_WORDS.get(number - WORDS.len()))?;
+    Some(word.as_bytes())
 }
 
 fn read_plain(code: u8, packed: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {

@@ -93,7 +93,9 @@ fn golden_dictionary() {
         let entry = (0..=3).find_map(|gaps| unpack(&packed(gaps)))?;
         Some(format!("{code} {}\n", Entry::decode(&entry[..]).unwrap().request_id))
     };
-    let table: String = (96..=255).filter_map(text_of).collect();
+    let added: String = (196..=255).filter_map(text_of).collect();
+    assert_eq!(added, "196 KeyVersion\n197 SourceKeyVersion\n198 DestinationKeyVersion\n");
+    let table: String = (96..196).filter_map(text_of).collect();
     assert_eq!(
         hex::encode(sha256(&[table.as_bytes()])),
         "9bbbb2aa923ea44421d5e5ee85b97f211da9f7960ab32ffbe94f8edc0ca0e759",

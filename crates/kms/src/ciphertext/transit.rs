@@ -30,10 +30,16 @@ pub(crate) const CIPHERS: [(&str, TransitCipher, ForeignCipher); 3] = [
 
 /// The version and the bytes of a ciphertext. `None` if the text is malformed.
 pub fn parse(text: &[u8]) -> Option<(u32, Vec<u8>)> {
+    let (version, body) = split_version(text)?;
+    Some((version, STANDARD.decode(body).ok()?))
+}
+
+/// The version of a ciphertext, and the rest in base64.
+pub(crate) fn split_version(text: &[u8]) -> Option<(u32, &str)> {
     let text = str::from_utf8(text.strip_prefix(TRANSIT_PREFIX)?).ok()?;
     let (version, body) = text.trim_ascii_end().split_once(':')?;
     // Vault's first releases have written version 1 as `v0`.
-    Some((version.parse::<u32>().ok()?.max(1), STANDARD.decode(body).ok()?))
+    Some((version.parse::<u32>().ok()?.max(1), body))
 }
 
 /// The name in Vault, and the algorithm.

@@ -3,6 +3,7 @@
 //! The calls have the ordinary actions, so every existing Deny covers them. The facts that AWS
 //! reports about its own caller become parameters of the audit entry, and so condition keys.
 
+use conclave_audit::parameters::KEY_VERSION;
 use conclave_crypto::{Secret, sha256};
 
 use crate::ciphertext::xks::XksCiphertext;
@@ -128,6 +129,11 @@ impl Operation for XksOperation {
                 audit.add_key(key);
             }
         }
+        if let XksCall::Decrypt { parts, .. } = &self.call
+            && let Some(version) = parts.version()
+        {
+            audit.put(KEY_VERSION, &version.to_string());
+        }
         for (name, value) in self.facts() {
             audit.put_non_empty(name, value);
         }
@@ -158,6 +164,7 @@ fn encrypt(
     let (number, version) = txn.current_version(&key)?;
     let material = version.material.as_ref().and_then(Material::symmetric);
     let material = material.ok_or_else(|| not_symmetric(&key))?;
+    txn.add_parameter(KEY_VERSION, number.to_string());
     let parts = XksCiphertext::encrypt((key.id, number), material, aad, plaintext, txn.entropy);
     // The integrity value in the answer promises AWS that these bytes decrypt.
     let integrity_value = sha256(&[aad, &parts.metadata, &parts.iv, &parts.ciphertext, &parts.tag]);

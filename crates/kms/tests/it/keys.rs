@@ -322,6 +322,7 @@ fn an_audit_entry_says_everything_but_the_secret() {
         parameters: vec![
             pair("EncryptionAlgorithm", "SYMMETRIC_DEFAULT"),
             pair("KeyId", "arn:aws:kms:eu:000000000001:alias/a"),
+            pair("KeyVersion", "1"),
         ],
         encryption_context: vec![pair("a", "2"), pair("z", "1")],
         outcome: audit::Outcome::Success as i32,

@@ -31,3 +31,17 @@ fn entries_are_packed_only_from_their_level_on_and_keep_every_fact() {
         assert!(decide(&mut service, "ada", &request).0, "{:?}", request.action());
     }
 }
+
+/// An older node could not unpack the word.
+#[test]
+fn the_name_of_the_key_version_takes_one_byte_only_from_its_level_on() {
+    let mut service = Service::before(Feature::KeyVersionConditions);
+    service.key("alias/a");
+    let request: Request = encrypt("alias/a", b"x").try_into().unwrap();
+    let stored_len = |service: &mut Service| {
+        service.decide(&caller("uma", "same-id"), &request).body.audit.ciphertext.len()
+    };
+    let long = stored_len(&mut service);
+    service.raise_to(Feature::KeyVersionConditions.level());
+    assert_eq!(long - stored_len(&mut service), "KeyVersion".len());
+}

@@ -45,10 +45,16 @@ impl Keyring {
     }
 
     /// Like [`Keyring::encrypt_entry`], in the packed form if possible. The domain must have the
-    /// feature level [`conclave_proto::Feature::PackedEntries`].
-    pub fn encrypt_packed_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> EncryptedEntry {
+    /// feature level [`conclave_proto::Feature::PackedEntries`], and all its nodes must know
+    /// `dictionary`.
+    pub fn encrypt_packed_entry(
+        &self,
+        entry: &Entry,
+        dictionary: packed::Dictionary,
+        entropy: &mut dyn Entropy,
+    ) -> EncryptedEntry {
         let encoded = encode_entry(entry);
-        let Some(packed) = packed::pack(&encoded) else {
+        let Some(packed) = packed::pack_with(&encoded, dictionary) else {
             return self.encrypt_entry(entry, entropy);
         };
         let (number, key) = self.newest_audit_key();

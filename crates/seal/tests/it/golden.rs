@@ -211,7 +211,9 @@ fn a_wrong_key_file_is_told_from_a_damaged_share() {
 fn golden_salt_of_a_packed_entry() {
     let keyring = TestDomain::at_level(1, 1, 1, 1).init.keyring;
     let entry = Entry { action: "Encrypt".into(), outcome: 1, ..Entry::default() };
-    let mut encrypted = keyring.encrypt_packed_entry(&entry, &mut SeededEntropy::from_number(2));
+    let dictionary = conclave_audit::packed::Dictionary::Original;
+    let mut encrypted =
+        keyring.encrypt_packed_entry(&entry, dictionary, &mut SeededEntropy::from_number(2));
     assert!(keyring.decrypt_opening(&encrypted).unwrap().ct_eq(&[0x01, 0x80, 0x22, 0x80, 0x01]));
 
     let (_, key) = keyring.every_key().into_iter().find(|(name, _)| *name == "audit key").unwrap();

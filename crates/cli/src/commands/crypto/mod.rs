@@ -7,3 +7,4 @@ mod envelope;
 pub(crate) mod random;
 pub(crate) mod re_encrypt;
 mod re_encrypt_lines;
+mod source_key;

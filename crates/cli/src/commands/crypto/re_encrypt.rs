@@ -1,5 +1,5 @@
-//! `conclave re-encrypt`: changes the key or context of a ciphertext. The plaintext never leaves
-//! the cluster.
+//! `conclave re-encrypt`: moves a ciphertext to the current version of its key, or changes its key
+//! or context. The plaintext never leaves the cluster.
 
 use std::path::PathBuf;
 
@@ -13,6 +13,7 @@ use crate::{
     commands::crypto::{
         decrypt::{check_size, read_ciphertext},
         re_encrypt_lines,
+        source_key::own_key_of,
     },
     error::CliError,
     files,
@@ -23,13 +24,15 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ReEncryptArgs {
-    /// The new key: an id, an ARN, or an alias with or without `alias/`.
+    /// The new key: an id, an ARN, or an alias with or without `alias/`. By default, each
+    /// ciphertext keeps its key, which must belong to your account.
     #[arg(long, value_name = "KEY", value_parser = parse_key)]
-    to: String,
+    to: Option<String>,
     /// A pair of the original encryption context; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     context: Vec<Pair>,
-    /// A pair of the new encryption context; repeat for several.
+    /// A pair of the new encryption context; repeat for several. Without this flag and --to, the
+    /// context stays the same.
     #[arg(long = "to-context", value_name = "NAME=VALUE")]
     to_context: Vec<Pair>,
     /// The ciphertext; standard input by default.
@@ -50,10 +53,13 @@ pub(crate) struct ReEncryptArgs {
 }
 
 pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> {
+    let keeps_context = args.to.is_none() && args.to_context.is_empty();
+    let to_context = if keeps_context { args.context.clone() } else { args.to_context };
+    // An empty destination stands for the key of each ciphertext.
     let template = ReEncryptRequest {
         source_encryption_context: context(args.context),
-        destination_key_id: args.to,
-        destination_encryption_context: context(args.to_context),
+        destination_key_id: args.to.unwrap_or_default(),
+        destination_encryption_context: context(to_context),
         ..Default::default()
     };
     if args.lines {
@@ -76,7 +82,11 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
         );
     }
     check_size(&ciphertext)?;
-    let request = ReEncryptRequest { ciphertext_blob: ciphertext, ..template };
+    let mut request = ReEncryptRequest { ciphertext_blob: ciphertext, ..template };
+    if request.destination_key_id.is_empty() {
+        request.destination_key_id = own_key_of(&request.ciphertext_blob)
+            .map_err(|problem| CliError::NotDone(problem.to_owned()))?;
+    }
     let reply = app.wait("re-encrypting", client.re_encrypt(request)).await?;
     let ciphertext = &reply.value.ciphertext_blob;
     let mut json =

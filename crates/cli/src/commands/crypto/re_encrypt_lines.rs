@@ -15,6 +15,7 @@ use conclave_proto::Exception;
 use conclave_proto::v1::{DescribeKeyRequest, ReEncryptRequest};
 use serde_json::json;
 
+use super::source_key::{SourceKeys, own_key_of};
 use crate::app::App;
 use crate::app::progress::Progress;
 use crate::error::CliError;
@@ -28,7 +29,8 @@ const CHUNK_BYTES_MAX: usize = 4 << 20;
 /// The pause after throttled lines.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 
-/// Re-encrypts each line with the key and the contexts of `template`.
+/// Re-encrypts each line with the key and the contexts of `template`. Without a destination key,
+/// each line keeps its own.
 pub(super) async fn run(
     app: &App,
     template: ReEncryptRequest,
@@ -47,6 +49,7 @@ pub(super) async fn run(
         app,
         client: &client,
         template,
+        source_keys: SourceKeys::default(),
         batch_len: BATCH_ITEMS_MAX,
         re_encrypted: 0,
         failed: 0,
@@ -97,6 +100,8 @@ struct Job<'a> {
     app: &'a App,
     client: &'a Client,
     template: ReEncryptRequest,
+    /// Only of lines that move to the key of `template`.
+    source_keys: SourceKeys,
     /// Follows the rate limit, so that few items are sent in vain.
     batch_len: usize,
     re_encrypted: u64,
@@ -150,6 +155,7 @@ impl Job<'_> {
             match line.and_then(|line| line.as_ref().map(|it| self.request_for(it)).transpose()) {
                 Ok(None) => results.push(Some(Ok(Vec::new()))),
                 Ok(Some(request)) => {
+                    self.warn_of_second_key(&request.ciphertext_blob);
                     waiting.push_back((index, request));
                     results.push(None);
                 }
@@ -158,7 +164,10 @@ impl Job<'_> {
         }
         self.send(chunk, waiting, &mut results, progress).await;
         let is_refusal = |it: &LineResult| matches!(it, Some(Err(it)) if it.request_id.is_some());
-        if self.re_encrypted + self.failed == 0 && results.iter().any(is_refusal) {
+        if !self.keeps_keys()
+            && self.re_encrypted + self.failed == 0
+            && results.iter().any(is_refusal)
+        {
             self.check_destination().await?;
         }
         let mut output = Vec::new();
@@ -176,6 +185,20 @@ impl Job<'_> {
             output.extend(&line.text);
         }
         Ok(output)
+    }
+
+    fn keeps_keys(&self) -> bool {
+        self.template.destination_key_id.is_empty()
+    }
+
+    /// Warns at once, so that the user can stop the command before its output replaces a file.
+    fn warn_of_second_key(&mut self, ciphertext: &[u8]) {
+        if !self.keeps_keys()
+            && self.source_keys.add(ciphertext)
+            && let Some(warning) = self.source_keys.warning(&self.template.destination_key_id)
+        {
+            self.app.print_warning(&format!("warning: {warning}"));
+        }
     }
 
     /// Ends the run if no line can succeed. A caller who may not describe the key goes on.
@@ -204,6 +227,10 @@ impl Job<'_> {
             ));
         }
         let mut request = self.template.clone();
+        if self.keeps_keys() {
+            request.destination_key_id =
+                own_key_of(&line.ciphertext).map_err(LineFailure::of_input)?;
+        }
         request.ciphertext_blob.clone_from(&line.ciphertext);
         add_pairs(&mut request.source_encryption_context, &line.context)?;
         add_pairs(&mut request.destination_encryption_context, &line.context)?;
@@ -276,10 +303,14 @@ impl Job<'_> {
     }
 
     fn report(self) -> Result<(), CliError> {
+        let warning = self.source_keys.warning(&self.template.destination_key_id);
         let Self { app, re_encrypted, failed, nulls, skipped, outage, .. } = self;
-        let counts = json!({
+        let mut counts = json!({
             "re_encrypted": re_encrypted, "failed": failed, "skipped": skipped, "nulls": nulls,
         });
+        if let Some(warning) = warning {
+            counts["warning"] = json!(warning);
+        }
         app.show(&counts, |_| Ok(()))?;
         let nulls = if nulls > 0 { format!(", {nulls} null") } else { String::new() };
         app.print_warning(&format!("{re_encrypted} re-encrypted, {failed} failed{nulls}"));

@@ -54,6 +54,26 @@ impl Listener {
                 r#"{"requestMetadata":{"kmsRequestId":"1","kmsOperation":"KmsHealthCheck"}}"#,
             ),
         };
+        let response = SignedClient { cluster, address, region, service, key }.send(request, body);
+        require(response.starts_with("HTTP/1.1 200"), response)
+    }
+}
+
+/// The holder of an access key, at one listener.
+#[derive(Clone, Copy)]
+pub struct SignedClient<'a> {
+    pub cluster: &'a Cluster,
+    pub address: &'a str,
+    pub region: &'a str,
+    pub service: &'static str,
+    /// The JSON output of `access-key create`.
+    pub key: &'a Value,
+}
+
+impl SignedClient<'_> {
+    /// Returns the whole response, with its head.
+    pub fn send(self, request: http::request::Builder, body: &str) -> String {
+        let Self { cluster, address, region, service, key } = self;
         let (mut head, ()) = request.header("host", address).body(()).unwrap().into_parts();
         let signer = Signer {
             access_key_id: key["access_key_id"].as_str().unwrap(),
@@ -69,13 +89,12 @@ impl Listener {
         text += &format!("content-length: {}\r\n\r\n{body}", body.len());
 
         let ca = Ca::of(&cluster.pki());
-        let response = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
             let mut stream = connect(address, None, &ca, text.as_bytes()).await.unwrap();
             stream.write_all(text.as_bytes()).await.unwrap();
             let mut response = String::new();
             stream.read_to_string(&mut response).await.unwrap();
             response
-        });
-        require(response.starts_with("HTTP/1.1 200"), response)
+        })
     }
 }

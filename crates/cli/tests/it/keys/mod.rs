@@ -3,4 +3,5 @@
 mod batches;
 mod domain_key_rotation;
 mod imported;
+mod old_versions;
 mod schedules;

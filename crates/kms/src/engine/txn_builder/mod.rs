@@ -18,8 +18,10 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use conclave_audit::annotation::{Annotations, attach_user_agent};
+use conclave_audit::entry::MAX_ITEMS;
 use conclave_audit::new_entry;
-use conclave_audit::parameters::CALLER_ACCOUNT;
+use conclave_audit::packed::Dictionary;
+use conclave_audit::parameters::{CALLER_ACCOUNT, is_key_version};
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{Feature, audit, record};
 use conclave_seal::Keyring;
@@ -394,8 +396,13 @@ impl<'a> TxnBuilder<'a> {
         {
             attach_user_agent(&mut entry, user_agent);
         }
-        let encrypted = match Feature::PackedEntries.is_in(self.reads.unguarded_feature_level()) {
-            true => self.keyring.encrypt_packed_entry(&entry, self.entropy),
+        let level = self.reads.unguarded_feature_level();
+        let dictionary = match Feature::KeyVersionConditions.is_in(level) {
+            true => Dictionary::WithKeyVersions,
+            false => Dictionary::Original,
+        };
+        let encrypted = match Feature::PackedEntries.is_in(level) {
+            true => self.keyring.encrypt_packed_entry(&entry, dictionary, self.entropy),
             false => self.keyring.encrypt_entry(&entry, self.entropy),
         };
         let body = self.reads.add_to(TxnBody {
@@ -419,6 +426,10 @@ impl<'a> TxnBuilder<'a> {
         if let Some(id) = self.account().further() {
             let name = CALLER_ACCOUNT.to_owned();
             entry.parameters.push(audit::Pair { name, value: id.to_string() });
+        }
+        // The largest destination context of a ReEncrypt can leave no room for the versions.
+        if entry.parameters.len() > MAX_ITEMS {
+            entry.parameters.retain(|pair| !is_key_version(pair));
         }
         entry.outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome) as i32;
         entry.reason = refusal.map(Refusal::reason).unwrap_or_default();

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::net::SocketAddr;
 
-use conclave_audit::parameters::REPLICA_REGION;
-use conclave_audit::parameters::ROLES;
+use conclave_audit::parameters::{KEY_VERSION, REPLICA_REGION, ROLES};
 use conclave_audit::subject::session_role;
 use conclave_policy::{ConditionKey, Context, without_role_path};
 use conclave_proto::audit::{Entry, Pair};
@@ -206,6 +205,10 @@ impl<'a> Facts<'a> {
                 .parameter_of_key("EncryptionAlgorithm")
                 .unwrap_or("SYMMETRIC_DEFAULT")
                 .to_owned(),
+            // Nothing re-encrypts a stored key, so a retired version must still open it. Its entry
+            // gets the version only after the decision, and a replay must not see it either.
+            K::KeyVersion if entry.action == Action::GetStoredKey.name() => return None,
+            K::KeyVersion => self.parameter_of_key(KEY_VERSION)?.to_owned(),
             K::SigningAlgorithm => parameter("SigningAlgorithm")?,
             K::MessageType => parameter("MessageType")?,
             K::MacAlgorithm => parameter("MacAlgorithm")?,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_audit::parameters::KEY_VERSION;
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::Oaep;
 
@@ -41,7 +42,7 @@ impl Operation for Decrypt {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        self.params.describe(audit);
+        self.params.describe(audit, KEY_VERSION);
         if let Some(key) = &self.params.key {
             audit.put_key_arn("KeyId", key);
         }
@@ -107,7 +108,11 @@ impl DecryptParams {
         Ok(Self { ciphertext, algorithm, context, key, decrypted: ComputedValue::default() })
     }
 
-    pub(crate) fn describe(&self, audit: &mut AuditFields<'_>) {
+    /// Adds the key, and its version as the parameter `version_name`.
+    pub(crate) fn describe(&self, audit: &mut AuditFields<'_>, version_name: &str) {
+        if let Some(version) = self.key_version() {
+            audit.put(version_name, &version.to_string());
+        }
         match (&self.key, self.algorithm) {
             (_, EncryptionAlgorithm::SymmetricDefault) if !self.ciphertext.is_transit() => {
                 audit.add_ciphertext_key(self.ciphertext.bytes());
@@ -119,6 +124,19 @@ impl DecryptParams {
 
     pub(crate) fn algorithm(&self) -> &'static str {
         self.algorithm.name()
+    }
+
+    /// The version that a symmetric ciphertext names. Policies rely on it before the decryption, so
+    /// [`decrypt`] must try only material with this number.
+    fn key_version(&self) -> Option<u32> {
+        let bytes = self.ciphertext.bytes();
+        if self.algorithm != EncryptionAlgorithm::SymmetricDefault {
+            None
+        } else if self.ciphertext.is_transit() {
+            transit::split_version(bytes).map(|(version, _)| version)
+        } else {
+            Envelope::parse(bytes).map(|envelope| envelope.header.version)
+        }
     }
 }
 

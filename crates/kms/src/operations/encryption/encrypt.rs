@@ -4,6 +4,7 @@
 //! server releases the ciphertext only after the transaction has committed. The commit fails if the
 //! key has changed since `perform` read the key.
 
+use conclave_audit::parameters::{DESTINATION_KEY_VERSION, KEY_VERSION};
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::{EncryptError, Oaep};
 
@@ -132,6 +133,8 @@ pub(crate) fn encrypt(
     let Some(material) = current.material.as_ref().and_then(|material| material.symmetric()) else {
         return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
     };
+    let name = if action == Action::ReEncrypt { DESTINATION_KEY_VERSION } else { KEY_VERSION };
+    txn.add_parameter(name, version.to_string());
     let header = Header { key: key.id, version };
     let ciphertext =
         ciphertext::encrypt(header, material, &encryption.context, plaintext, txn.entropy);

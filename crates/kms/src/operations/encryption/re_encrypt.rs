@@ -1,6 +1,8 @@
 //! ReEncrypt: moves a ciphertext to a different key or encryption context. The plaintext never
 //! leaves the node.
 
+use conclave_audit::parameters::SOURCE_KEY_VERSION;
+
 use super::decrypt::{DecryptParams, decrypt};
 use super::encrypt::{EncryptParams, encrypt, parse_encryption_algorithm};
 use crate::model::action::RE_ENCRYPT_TO;
@@ -42,7 +44,7 @@ impl Operation for ReEncrypt {
     /// An audit entry has a single encryption context, used for the source. The destination's
     /// context goes into the parameters.
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        self.source.describe(audit);
+        self.source.describe(audit, SOURCE_KEY_VERSION);
         if let Some(key) = &self.source.key {
             audit.put_key_arn("SourceKeyId", key);
         }

@@ -1,7 +1,10 @@
 //! GetStoredKey: the only operation that returns the value of a stored key.
 
+use conclave_audit::parameters::KEY_VERSION;
+
 use super::common::{NamedStoredKey, find_parent};
 use super::value::{decrypt_value, value_context};
+use crate::ciphertext::Envelope;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -37,6 +40,9 @@ impl ReadOperation for GetStoredKey {
         let id = stored.id.to_string();
         if stored.is_unsaved {
             return Err(StoredKeyRefusal::Unsaved { id }.into());
+        }
+        if let Some(envelope) = Envelope::parse(&stored.ciphertext) {
+            txn.add_parameter(KEY_VERSION, envelope.header.version.to_string());
         }
         let Some(value) = decrypt_value(&parent, &stored) else {
             return Err(StoredKeyRefusal::Undecryptable { arn: txn.key_arn(&parent), id }.into());

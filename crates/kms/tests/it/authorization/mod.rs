@@ -10,6 +10,7 @@ mod grants;
 mod guards;
 pub(crate) mod identity;
 mod key_pages;
+mod key_versions;
 mod mfa;
 mod policies;
 mod recipes;

@@ -89,6 +89,28 @@ fn old_ciphertexts_obey_the_policy_and_the_state() {
 }
 
 #[test]
+fn a_denied_version_of_vault_opens_under_no_other_number() {
+    let ((mut service, key), text) = (moved("aes256-gcm96", false, false), GOLDEN[0].2);
+    let policy = r#"{"Statement": [
+        {"Effect": "Allow", "Principal": "*", "Action": "kms:*", "Resource": "*"},
+        {"Effect": "Deny", "Principal": "*", "Action": "kms:Decrypt", "Resource": "*",
+         "Condition": {"NumericEquals": {"conclave:KeyVersion": [1, 3]}}}]}"#;
+    let policy = policy.to_owned();
+    let put = v1::PutKeyPolicyRequest { key_id: key.clone(), policy, ..Default::default() };
+    service.call("ada", put).reply.unwrap();
+    for (version, refusal) in [
+        ("v3", "AccessDenied"),
+        ("v03", "AccessDenied"),
+        ("v+3", "AccessDenied"),
+        ("v0", "AccessDenied"),
+        ("v2", "InvalidCiphertext"),
+        ("v4", "not imported"),
+    ] {
+        assert_refused(open(&mut service, &key, &text.replace("v3", version), &[AAD]), refusal);
+    }
+}
+
+#[test]
 fn material_that_vault_has_known_has_no_part_in_new_ciphertexts() {
     let (mut service, key) = moved("aes256-gcm96", false, false);
     assert_eq!(Envelope::parse(&service.encrypt(&key, b"x")).unwrap().header.version, 4);

@@ -79,35 +79,45 @@ impl Console {
     }
 }
 
-pub(super) struct Agent {
+pub(crate) struct Agent {
     _service: Service,
     dir: PathBuf,
 }
 
 impl Agent {
     /// The arguments for a command that runs in the directory of [`Self::start`].
-    pub(super) const LINE: &str =
+    pub(crate) const LINE: &str =
         "agent --socket aws.sock --transit-socket transit.sock --transit-token-file transit.token";
 
-    pub(super) fn start(mut command: Command, dir: &Path) -> Self {
+    pub(crate) fn start(mut command: Command, dir: &Path) -> Self {
         Self { _service: Service::start(&mut command).0, dir: dir.to_owned() }
     }
 
     pub(super) fn call_aws(&self, operation: &str, body: &Value) -> String {
+        require_success(operation, self.try_aws(operation, body))
+    }
+
+    pub(super) fn call_transit(&self, path: &str, body: &Value) -> String {
+        require_success(path, self.try_transit(path, body))
+    }
+
+    pub(crate) fn try_aws(&self, operation: &str, body: &Value) -> String {
         let headers = format!("Host: agent\r\nX-Amz-Target: TrentService.{operation}\r\n");
         self.post("aws.sock", "/", &headers, body)
     }
 
-    pub(super) fn call_transit(&self, path: &str, body: &Value) -> String {
+    pub(crate) fn try_transit(&self, path: &str, body: &Value) -> String {
         let token = std::fs::read_to_string(self.dir.join("transit.token")).unwrap();
         let headers = format!("Host: agent\r\nX-Vault-Token: {}\r\n", token.trim());
         self.post("transit.sock", &format!("/v1/transit/{path}"), &headers, body)
     }
 
     fn post(&self, socket: &str, path: &str, headers: &str, body: &Value) -> String {
-        let response =
-            post(UnixStream::connect(self.dir.join(socket)).unwrap(), path, headers, body);
-        assert!(response.starts_with("HTTP/1.1 20"), "{path}: {response}");
-        response
+        post(UnixStream::connect(self.dir.join(socket)).unwrap(), path, headers, body)
     }
+}
+
+fn require_success(call: &str, response: String) -> String {
+    assert!(response.starts_with("HTTP/1.1 20"), "{call}: {response}");
+    response
 }

@@ -1,6 +1,6 @@
 //! The *statement*: what the approvers of a request sign.
 
-use conclave_audit::parameters::ROLES;
+use conclave_audit::parameters::{ROLES, is_key_version};
 use conclave_crypto::sha256;
 use conclave_proto::audit::{ApprovalStatement, Pair};
 use conclave_store::{Kind, RecordId};
@@ -78,13 +78,16 @@ fn new_statement(
     request_digest: &[u8; 32],
     hashes: Vec<Pair>,
 ) -> (RecordId, ApprovalStatement) {
+    // The hash of a ciphertext covers its version, and an older node must derive the same id.
+    let parameters = txn.entry.parameters.iter().filter(|pair| !is_key_version(pair)).cloned();
+    let parameters = parameters.chain(hashes).collect();
     let mut statement = ApprovalStatement {
         domain_id: txn.keyring.domain().0.to_vec(),
         account: txn.domain.account.clone(),
         requester: subject.principal.name.clone(),
         action: txn.entry.action.clone(),
         resources: checks.iter().map(|check| check.resource.clone()).collect(),
-        parameters: [txn.entry.parameters.clone(), hashes].concat(),
+        parameters,
         encryption_context: txn.entry.encryption_context.clone(),
         ..Default::default()
     };
