@@ -26,7 +26,7 @@ mod schema;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 18] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -39,6 +39,7 @@ const FILES: [&str; 17] = [
     "conclave/record/v1/account.proto",
     "conclave/record/v1/drill.proto",
     "conclave/record/v1/certificate.proto",
+    "conclave/record/v1/erasure.proto",
     "conclave/record/v1/identity.proto",
     "conclave/v1/drill.proto",
     "conclave/v1/standby.proto",

@@ -501,6 +501,14 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeyjournalrepositorydiffers"
           summary: "{{ $labels.instance }} does not share the repository of the key journal"
           description: "Give all nodes the same bucket or shared directory in [backup]."
+      - alert: ConclaveErasureDelayed
+        expr: max by (job) (conclave_findings{kind="erasure-delayed"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveerasuredelayed"
+          summary: "{{ $labels.job }} cannot erase destroyed keys by their date"
+          description: "`conclave doctor` names the member or the file, and the remedy."
 
   - name: conclave-audit
     rules:

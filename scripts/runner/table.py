@@ -206,7 +206,9 @@ SEARCHES = [
     Search("trims", "archive", "^search::no_archive_loses", 60),
     Search("isolation", "kms", "^isolation::histories::no_request_of_one_account", 120, "side"),
     Search("rights", "analysis", "real_requests", 180, "main"),
-    Search("lone-person", "kms", "^lone_person::.*(one_person_gets|account_gain_nothing)", 180, "side"),
+    Search(
+        "lone-person", "kms", "^lone_person::.*(one_person_gets|account_gain_nothing)|^exempt_keys::search", 180, "side"
+    ),
 ]
 # The time of all searches, with the tracks side by side.
 SEARCH_SECONDS = sum(search.seconds for search in SEARCHES if search.track != "side")
@@ -252,6 +254,7 @@ MODULES = [
     Module("restore", "operations::restore", "CONCLAVE_BACKUP_KEYS=100000", "CONCLAVE_BACKUPS=3"),
     Module("journal", "journal", "CONCLAVE_JOURNAL_KEYS=1100 CONCLAVE_JOURNAL_EVERY_WRITE=1"),
     Module("archive", "archive", "CONCLAVE_ARCHIVE_DISKS=10 CONCLAVE_ARCHIVE_STEPS=100", has_bucket=True),
+    Module("erasure", "erasure", has_bucket=True),
     Module("stored-keys", "stored_keys::listing", "CONCLAVE_STORED_KEYS=100000", package="kms"),
     Module("rot", "faults::rotten_disk", repetitions="CONCLAVE_DAMAGES=12 CONCLAVE_ENTRY_BITS=1600"),
     Module("dealing", "faults::dealing_crashes", repetitions="CONCLAVE_DEALING_CRASHES=100"),

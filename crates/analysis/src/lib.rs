@@ -10,6 +10,7 @@ pub mod change_list;
 mod copies;
 pub mod drill;
 pub mod enrolments;
+pub mod erasure;
 pub mod evidence;
 pub mod health;
 mod html;

@@ -51,10 +51,17 @@ pub fn duration(seconds: u32) -> String {
 
 /// Formats each pair as a `name: value` line, with aligned values.
 pub fn lines<const N: usize>(pairs: [(&str, String); N]) -> String {
+    line_list(&pairs)
+}
+
+/// Like [`lines`], for a varying number of pairs.
+pub fn line_list(pairs: &[(&str, String)]) -> String {
     let width = pairs.iter().map(|(name, _)| name.len() + 1).max().unwrap_or_default();
-    pairs
-        .map(|(name, value)| format!("{:width$} {}\n", format!("{name}:"), printable(&value)))
-        .concat()
+    let mut text = String::new();
+    for (name, value) in pairs {
+        text += &format!("{:width$} {}\n", format!("{name}:"), printable(value));
+    }
+    text
 }
 
 /// Replaces control characters, tabs and line ends included, so that a value keeps to its line and

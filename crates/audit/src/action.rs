@@ -200,6 +200,7 @@ define_actions! {
     RotateKey: ChangesKey;
     DeleteExpiredKeyMaterial: ChangesKey;
     DestroyKey: ChangesKey;
+    EraseKey: Routine;
     DeleteGrantsOfDestroyedKey: ChangesRights;
     GetKeyTombstone: Reads;
     RegisterService: ChangesRights;
@@ -275,6 +276,7 @@ define_actions! {
     SetNodeLocation: ChangesCustody;
     SetPlacement: ChangesCustody;
     ShipAudit: Routine;
+    SweepFiles: Routine;
     Throttle: Routine;
     Unseal: Routine;
 

@@ -37,6 +37,7 @@ pub mod archive;
 pub mod chain;
 pub mod checkpoint;
 pub mod entry;
+pub mod erasure;
 pub mod event;
 pub mod export;
 pub mod index;

@@ -9,7 +9,9 @@ use std::io::Cursor;
 
 use crate::error::BackupError;
 use crate::repository::Repository;
+use crate::root::Root;
 
+const FOLDER: &str = "identity";
 /// Only for people who come across the file.
 const CONTENT: &str = "Conclave recognizes this backup repository by the name of this file.\n";
 
@@ -28,6 +30,16 @@ impl Repository {
         Ok(id)
     }
 
+    /// The lowest id of the repository, so that all nodes that share it find the same one.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn find_identity(&self) -> Result<Option<Vec<u8>>, BackupError> {
+        let objects = self.list(Root::Given, FOLDER).await?;
+        let mut ids = objects.iter().filter_map(|object| hex::decode(object.name()).ok());
+        Ok(ids.find(|id| id.len() == size_of::<uuid::Uuid>()))
+    }
+
     /// Whether the repository has this id.
     ///
     /// # Errors
@@ -39,5 +51,5 @@ impl Repository {
 
 /// The path of an id in its repository.
 pub fn identity_object(id: &[u8]) -> String {
-    format!("identity/{}", hex::encode(id))
+    format!("{FOLDER}/{}", hex::encode(id))
 }

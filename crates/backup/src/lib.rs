@@ -9,7 +9,7 @@
 //! snapshots/<sha256>.snap
 //! audit/<number>-<chain hash>.seg  a segment of the audit log; backups share full segments
 //! keys/<log index>-<sha256>.keys   an object of the key journal: newer changes
-//! identity/<id>                    marks the repository of the key journal
+//! identity/<id>                    marks a repository that nodes write to
 //! ```
 //!
 //! The repository is not trusted. A node signs the manifest with the domain's identity key, and
@@ -26,6 +26,7 @@
 //!   history, and the old group may go on writing backups of its own.
 //! - `create` and `retention`: add and remove backups. `shared_segments` decides what they reread.
 //! - `journal`: writes and reads the changes that are newer than a backup.
+//! - `survey`: finds the oldest state in a repository, for the erasure of keys.
 //! - `archive`: the same storage under another location, for the audit archive.
 //!
 //! Backups need Linux. On macOS and Windows, the crate only reads an audit archive.
@@ -70,6 +71,8 @@ mod scratch;
 mod shared_segments;
 mod storage;
 #[cfg(target_os = "linux")]
+mod survey;
+#[cfg(target_os = "linux")]
 mod verify;
 
 pub use archive::ArchiveStore;
@@ -100,5 +103,7 @@ pub use retention::{BackupFacts, Fate, Pruned, Question, Retention};
 pub use s3::xml as s3_xml;
 #[cfg(target_os = "linux")]
 pub use shared_segments::SharedSegments;
+#[cfg(target_os = "linux")]
+pub use survey::{RepositorySurvey, SurveyedDomain};
 #[cfg(target_os = "linux")]
 pub use verify::{DownloadedBackup, VerifiedSegments, read_segment};

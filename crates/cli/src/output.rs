@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use comfy_table::{Cell, Table, presets};
-pub(crate) use conclave_analysis::text::{escaped, indented, lines, or_dash, printable};
+pub(crate) use conclave_analysis::text::{escaped, indented, line_list, lines, or_dash, printable};
 use conclave_client::Reply;
 use conclave_input::terminal::TextWriter;
 use conclave_neighbour::stderr::{QueuedStderr, is_queued};

@@ -26,7 +26,7 @@ export interface Results {
   "drills/start": null;
   "health": Health;
   "keys/alias": null;
-  "keys/change": null;
+  "keys/change": ChangedKey;
   "keys/create": CreatedKey;
   "keys/grant": CreatedGrant;
   "keys/grants": Page<Grant>;
@@ -39,6 +39,7 @@ export interface Results {
   "keys/show": KeyDetails;
   "keys/stored": StoredKeys;
   "keys/tag": null;
+  "keys/tombstone": Tombstone;
   "keys/untag": null;
   "keys/use": KeyUse;
   "keys/versions": Versions;
@@ -244,6 +245,11 @@ export type Certificate = {
    * Null if nothing depends on the certificate.
    */
   row: CalendarRow | null,
+};
+
+export type ChangedKey = {
+  deletion_ms: number | null,
+  erased_by_ms: number | null,
 };
 
 export type Check = {
@@ -467,6 +473,12 @@ export type EntryPage = {
   archived: number,
   notes: Array<string>,
   command: string,
+};
+
+export type Erasure = {
+  time_ms: number,
+  request_id: string,
+  receipt_command: string,
 };
 
 /**
@@ -1251,6 +1263,16 @@ export type TokenTerms = {
   roles: Array<string>,
   replace: boolean,
   lifetime_seconds: number,
+};
+
+export type Tombstone = {
+  arn: string,
+  destroyed_ms: number,
+  erased_by_ms: number | null,
+  erasure: Erasure | null,
+  outside: Array<string>,
+  unswept_members: Array<string>,
+  obstacles: Array<string>,
 };
 
 /**

@@ -89,6 +89,19 @@ pub mod journal {
     };
 }
 
+/// The erasure of destroyed keys: the rules of the rounds, and what the server reads for them.
+/// [`Request::erase_key`] ends the erasure of a key.
+pub mod erasure {
+    pub use crate::engine::reads::erasure::{
+        AWAITING, ErasureState, manual_backup_at, unwatched_until,
+    };
+    pub use crate::model::erasure::{
+        Obstacle, Outside, ROUND_GAP_MS, ROUND_INTERVAL_MS, SeenCopies, Survey, Sweeps,
+        erased_by_ms, kind_name, precedes_round,
+    };
+    pub use crate::operations::keys::read_awaiting;
+}
+
 /// Stored keys: data keys that the domain keeps for a caller, encrypted under a key.
 pub mod stored_keys {
     pub use crate::model::refusal::stored_key::StoredKeyRefusal;

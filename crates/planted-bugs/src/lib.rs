@@ -111,6 +111,12 @@ pub enum Bug {
     YoungFileExpires,
     /// The trim writes an expired file again.
     ExpiredFileRenewed,
+    /// One round of sweeps erases a key.
+    SecondRoundSkipped,
+    /// A sweep leaves the old segments of the Raft log.
+    SweepKeepsSegment,
+    /// A sweep leaves the old files of the cache.
+    SweepKeepsCache,
 }
 
 thread_local! {

@@ -135,12 +135,8 @@ define_features! {
     Erasure: 26, "the proof of an erasure";
     /// A tag exempts keys from the deletion protection. An older node would let anybody add that tag.
     ProtectionExceptions: 26, "an exception to the deletion protection";
-<<<<<<< HEAD
-    /// A policy names the version of a ciphertext's key. An older node would ignore such a Deny.
-=======
     /// A policy names the version of a ciphertext's key. An older node would ignore such a Deny,
     /// and lacks the words for versions in a packed audit entry.
->>>>>>> rotate
     KeyVersionConditions: 26, "the condition key conclave:KeyVersion";
 }
 

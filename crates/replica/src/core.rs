@@ -18,7 +18,7 @@ use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::disk::{DiskMac, Reserve};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{Backlog, DiskSpace, LogEnd, LogSpace, LogTail, MacWriter};
+use crate::log::{Backlog, DiskSpace, FreshSegment, LogEnd, LogSpace, LogTail, WeakLog};
 use crate::merger::BatchMerger;
 use crate::network::{DomainIdentity, Peers};
 use crate::raft_adapter::StateMachineAdapter;
@@ -45,8 +45,9 @@ pub(crate) struct Core {
     /// The last measured growth of the audit log.
     pub(crate) audit_bytes_per_day: parking_lot::Mutex<Option<u64>>,
     pub(crate) log_backlog: Arc<Backlog>,
-    /// Appends a MAC to the Raft log on request.
-    pub(crate) mac_writer: MacWriter,
+    pub(crate) log: WeakLog,
+    /// Allows one sweep of the files at a time. Holds the new segment of a sweep that has failed.
+    pub(crate) sweep_lock: Mutex<Option<FreshSegment>>,
     /// The key of the MACs with which this node authenticates its own files.
     pub(crate) mac: Arc<DiskMac>,
     /// The end of the Raft log at the start of the process.

@@ -101,6 +101,7 @@ mod startup_check;
 mod state_machine;
 mod tasks;
 pub mod types;
+mod work_tracker;
 
 pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX, HistoryStatus, ReadPosition};
 pub use clock::{SystemClock, WallClock};
@@ -118,7 +119,7 @@ pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, Tar
 pub use proposer::{Arrival, ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome};
 pub use readiness::Readiness;
 pub use replica::{
-    FollowerProgress, PollOutcome, Replica, ReplicaStatus, SnapshotFile, StartError,
+    FollowerProgress, PollOutcome, Replica, ReplicaStatus, SnapshotFile, StartError, SweepError,
     UnappliedPlacement,
 };
 pub use rollback::{DiskPosition, DurablePosition};
@@ -126,3 +127,4 @@ pub use service::ReplicationService;
 pub use snapshot::{SnapshotError, SnapshotFileError};
 pub use state_machine::{AppliedView, ApplyError, ChangeBuffer, IndexError, WrittenKeys};
 pub use types::{PeerNode, RaftId};
+pub use work_tracker::{WorkTicket, WorkTracker};

@@ -46,6 +46,7 @@ mod config_check;
 mod data_dir;
 mod disk_space;
 mod drill;
+mod erasure;
 mod execute;
 mod findings;
 #[doc(hidden)]

@@ -145,6 +145,9 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         findings: node.findings.list(),
         hsm_status: hosted.auto_seals.hsm().map(HsmToken::status).unwrap_or_default(),
         kms_seal,
+        retention_ms: node.config.backup.as_ref().map_or(0, |schedule| {
+            schedule.retention_ms(hosted.roster().map_or(1, |roster| roster.voters().len()))
+        }),
         has_backup_schedule: node.config.backup.is_some(),
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,

@@ -54,6 +54,8 @@ pub enum Kind {
     CertificateFamily = 16,
     /// Marks a key or a stored key that has changed since the key journal saved it.
     Unsaved = 17,
+    /// The sweeps that erase destroyed keys, and the copies that they cannot reach.
+    Erasure = 18,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -110,7 +112,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 43] = [
+    pub const ALL: [Kind; 44] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -128,6 +130,7 @@ impl Kind {
         Kind::ClientHold,
         Kind::CertificateFamily,
         Kind::Unsaved,
+        Kind::Erasure,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,

@@ -5,9 +5,9 @@
 
 use conclave_proto::audit::AuditCursor;
 use conclave_proto::record::{
-    Admissions, Backups, ClientHold, ConfirmedObject, Domain, DomainKeys, Drills, FeatureLevel,
-    JournalRepository, JournalRestores, JournalSettings, Members, OperatorKey, Placement,
-    PublicKeys, ShareCounter, ShareEpoch, ShareProofs,
+    Admissions, Backups, ClientHold, ConfirmedObject, Domain, DomainKeys, Drills, Erasure,
+    FeatureLevel, JournalRepository, JournalRestores, JournalSettings, Members, OperatorKey,
+    Placement, PublicKeys, ShareCounter, ShareEpoch, ShareProofs, Sweeps,
 };
 use prost::Message;
 
@@ -87,6 +87,12 @@ public_records! {
     PLACEMENT: Placement = Placement, 0, decode;
     /// Exists while the domain serves only operators.
     CLIENT_HOLD: ClientHold = ClientHold, 0, decode;
+    /// The rounds in which the members rewrite their files. Absent before the first round or backup.
+    SWEEPS: Sweeps = Erasure, 0, |blob| decode::<Erasure>(blob)?.sweeps;
+    /// Until this time, the domain may have missed copies of its keys. Absent: until now.
+    UNWATCHED_UNTIL: u64 = Erasure, 1, |blob| decode::<Erasure>(blob)?.time_ms;
+    /// The last beginning of a backup by hand, or of a restore drill.
+    LAST_MANUAL_BACKUP: u64 = Erasure, 2, |blob| decode::<Erasure>(blob)?.time_ms;
 }
 
 /// Whether `id` is among [`ALL`].

@@ -41,8 +41,8 @@ pub enum Saving {
     Always,
     /// Advice that even an idle domain renews. A write travels with the next other change.
     Along,
-    /// A position in the old audit log or journal. It would be wrong after a replay, and saving it
-    /// would move it again.
+    /// A position in the old audit log or journal, or a report on the old members' files. It would be
+    /// wrong after a replay.
     Never,
 }
 
@@ -58,7 +58,7 @@ impl Saving {
     /// The rule for `record`.
     pub fn of(record: &RecordId) -> Self {
         match record.kind() {
-            Kind::AuditCursors => Self::Never,
+            Kind::AuditCursors | Kind::Erasure => Self::Never,
             Kind::Backups if *record == public::JOURNAL_OBJECT.id => Self::Never,
             Kind::Backups if *record == public::VERIFIED_BACKUPS.id => Self::Along,
             Kind::ShareProofs => Self::Along,
@@ -145,6 +145,11 @@ impl SavedChange {
         let has_material = self.written_blob(public::NEWEST_KEY_VERSION.id).is_some();
         let records = self.writes.iter().map(|write| write.record);
         records.filter(move |it| has_material && matches!(it.kind(), Kind::Key | Kind::StoredKey))
+    }
+
+    /// Whether the change has the content of a record of this kind.
+    pub fn puts(&self, kind: Kind) -> bool {
+        self.writes.iter().any(|write| write.record.kind() == kind && write.blob().is_some())
     }
 
     /// The blob that the change puts into `record`.

@@ -54,6 +54,10 @@ impl Changes {
                 self.rights.push(change());
                 self.custody.push(change());
             }
+            // No restore has to repeat an erasure, but it ends the life of a key.
+            Class::Routine if AuditAction::of(entry) == Some(AuditAction::EraseKey) => {
+                self.keys.push(change());
+            }
             // The report sums these, or has chapters for them.
             Class::UsesKey | Class::Decrypts | Class::Authenticates | Class::CopiesKeys => {}
             Class::Reads | Class::Operates | Class::Routine => {}

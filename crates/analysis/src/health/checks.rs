@@ -127,8 +127,10 @@ pub fn run_checks_with(
         });
         return known.map(run).chain(suspension).chain(check_quotas(&seen.status)).collect();
     }
-    // The status does not tell whether links or rules exist, so only a problem shows these checks.
-    let optional = [findings::LINKS, findings::KEYS].map(|name| run((name, |_, _| {})));
+    // The status does not tell whether links, rules or destroyed keys exist, so only a problem shows
+    // these checks.
+    let optional =
+        [findings::LINKS, findings::KEYS, findings::ERASURE].map(|name| run((name, |_, _| {})));
     let optional = optional.into_iter().filter(|(_, found)| !found.is_empty());
     let is_journal_on = journal::of(&seen.status).is_some_and(journal::is_on);
     let of_journal = Some(run((findings::JOURNAL, check_journal)));
@@ -418,6 +420,7 @@ mod tests {
             let owner = match of_keys.iter().any(|prefix| code.starts_with(prefix)) {
                 true => "keys",
                 false if code.starts_with("link-") => "link",
+                false if code == "erasure-delayed" => "erasure",
                 false
                     if ["journal-damaged", "journal-failing", "journal-objects-kept"]
                         .contains(&&*code) =>
@@ -427,6 +430,32 @@ mod tests {
                 false => "n2",
             };
             assert_eq!(problems, [format!("{code} {owner}")]);
+        }
+    }
+
+    #[test]
+    fn a_delayed_erasure_names_its_member_once_and_is_the_same_problem_under_a_new_leader() {
+        for leader in ["n1", "n2"] {
+            let finding = conclave_proto::v1::Finding {
+                kind: FindingKind::ErasureDelayed.into(),
+                subject: "n3".to_owned(),
+                detail: "n3 has not swept its files".to_owned(),
+                ..Default::default()
+            };
+            let node =
+                NodeStatus { id: leader.to_owned(), findings: vec![finding], ..Default::default() };
+            let status = StatusResponse { nodes: vec![node], ..StatusResponse::default() };
+            let seen =
+                Observation { status, is_unproven: false, time_ms: 0..=0, client_expiry: None };
+            let checks = BTreeMap::from_iter(run_checks(&seen));
+            let problem = &checks[findings::ERASURE][0];
+            assert_eq!(problem.subject, "erasure n3");
+            assert_eq!(
+                problem.message,
+                format!(
+                    "{leader} reports that the erasure of destroyed keys is delayed: n3 has not swept its files"
+                )
+            );
         }
     }
 

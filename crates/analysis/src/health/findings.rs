@@ -13,6 +13,8 @@ pub(super) const LINKS: &str = "links";
 pub(super) const KEYS: &str = "keys";
 /// The check of the key journal.
 pub(super) const JOURNAL: &str = "key journal";
+/// The check of the erasure of destroyed keys.
+pub(super) const ERASURE: &str = "erasure";
 
 const ISSUER_FETCH_ADVICE: &str = "check that all nodes reach this URL, that it has the key set, and \
     that the approved CA has signed its server's certificate. A new URL or CA needs k operators and \
@@ -34,12 +36,16 @@ pub(super) fn problems_of(
             if meaning.check != check || calendar.covers(&node.id, finding) {
                 continue;
             }
-            let parts = [meaning.summary, subject, detail].into_iter().filter(|it| !it.is_empty());
-            // The leader reports on links, keys and the journal, and a new leader does not make a
-            // problem new.
+            // The detail of an obstacle names its member already.
+            let named = if check == ERASURE { "" } else { subject.as_str() };
+            let parts =
+                [meaning.summary, named, detail.as_str()].into_iter().filter(|it| !it.is_empty());
+            // The leader reports on links, keys, erasures and the journal, and a new leader does not
+            // make a problem new.
             let owner = match check {
                 LINKS => "link",
                 KEYS => "keys",
+                ERASURE => "erasure",
                 JOURNAL if finding.kind() != FindingKind::JournalRepositoryDiffers => "journal",
                 _ => node.id.as_str(),
             };
@@ -135,6 +141,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             JOURNAL,
             "keeps journal objects of another history",
             "they may have the only copy of a key. Add their keys with `conclave backup import-keys`, or move them out of the repository if you need none",
+        ),
+        FindingKind::ErasureDelayed => warning(
+            ERASURE,
+            "reports that the erasure of destroyed keys is delayed",
+            "remove any obstacle, and the erasure goes on by itself. `conclave key tombstone KEY` shows the date and the obstacles of a key",
         ),
         FindingKind::TlsFilesRefused => failure(
             "certificates",

@@ -92,7 +92,7 @@ impl Repository {
         self.read_objects(domain, coverage, drop_records).await
     }
 
-    async fn read_objects(
+    pub(crate) async fn read_objects(
         &self,
         domain: DomainId,
         coverage: &JournalCoverage,

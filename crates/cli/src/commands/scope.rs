@@ -14,8 +14,9 @@ pub(crate) async fn limit_absence(app: &App, error: CliError) -> CliError {
     let CliError::Client(refusal) = &error else { return error };
     let hint = match refusal.cause() {
         Some(RefusalCause::UnknownKey) => {
-            "This covers your account; see `conclave key list`. A key of another account needs its \
-             ARN and, except in the audit log, a policy or a grant that shares it for this action."
+            "This covers your account; see `conclave key list`, or `conclave key tombstone KEY_ID` \
+             once a key is destroyed. If the key belongs to another account, you need its ARN and, \
+             except in the audit log, a policy or a grant that shares it for this action."
         }
         Some(RefusalCause::UnknownPrincipal) => {
             "This covers only your account; see `conclave principal list`."

@@ -18,6 +18,7 @@ mod certificates;
 mod commands;
 mod common;
 mod disasters;
+mod erasure;
 mod faults;
 mod harness;
 mod journal;

@@ -23,6 +23,7 @@ import {
   otherTasks,
   prose,
 } from "../ui/widgets.mjs";
+import { deletionNotice, findTombstone, finishScheduling, tombstonePage } from "./keys/erasure.mjs";
 import { nameOf, SYMMETRIC } from "./keys/forms.mjs";
 import { grantsCard } from "./keys/grants.mjs";
 import { aliasesCard, descriptionButton, tagsCard } from "./keys/labels.mjs";
@@ -75,7 +76,7 @@ const CHANGES = [
     label: "Schedule deletion",
     states: ["Enabled", "Creating", "Disabled", "PendingImport"],
     isDangerous: true,
-    done: "The deletion is scheduled.",
+    done: finishScheduling,
     effect: "Every use of the key fails at once. After the waiting period, all data under the key is lost for good.",
   },
   {
@@ -93,13 +94,17 @@ export function keyView(visit) {
   const name = visit.query.get("key") ?? "";
   const head = heading("Key", mono(name));
   const body = panel(visit, async (options) => {
-    const key = await call("keys/show", { key: name }, options);
+    const key = await call("keys/show", { key: name }, options).catch((error) => findTombstone(name, error, options));
+    if ("destroyed_ms" in key) {
+      head.replaceWith(heading("Destroyed key", mono(key.arn)));
+      return tombstonePage(visit, key);
+    }
     head.replaceWith(heading(nameOf(key), mono(key.arn), changeButtons(visit, key)));
     const policy = panel(visit, async (inner) =>
       h("pre", { tabindex: 0 }, await call("policies/show", { key: key.id }, inner)),
     );
     return [
-      key.deletion_ms ? notice("bad", `This key will be destroyed at ${utc(key.deletion_ms)} UTC`) : null,
+      deletionNotice(key),
       key.state === "Creating" && notice("warn", "This key cannot be used yet", prose(WAITS_FOR_JOURNAL)),
       h("div.columns", {}, card("Details", details(key), descriptionButton(visit, key)), versionsCard(visit, key)),
       h("div.columns", {}, aliasesCard(visit, key), tagsCard(visit, key)),
@@ -291,7 +296,7 @@ function changeButtons(visit, key) {
             ),
         ],
         parameters: ({ days }) => ({ key: key.id, change, days: days ? Number(days) : null }),
-        done,
+        done: typeof done === "string" ? done : (result) => done(key, result),
       });
     return button(label, ask, change === "delete" ? "danger" : "normal");
   });

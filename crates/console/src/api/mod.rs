@@ -58,6 +58,7 @@ static READS: LazyLock<Vec<Read>> = LazyLock::new(|| {
         Read::without_parameters("team", team::show),
         Read::new("keys/list", keys::list::page),
         Read::new("keys/show", keys::show::details),
+        Read::new("keys/tombstone", keys::tombstone::show),
         Read::new("keys/versions", keys::show::versions),
         Read::new("keys/rights", keys::show::rights),
         Read::new("keys/grants", keys::grants::page),

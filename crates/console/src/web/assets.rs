@@ -46,6 +46,7 @@ const FILES: &[(&str, &str)] = embed![
     "/views/key.mjs",
     "/views/keys.mjs",
     "/views/keys/create.mjs",
+    "/views/keys/erasure.mjs",
     "/views/keys/forms.mjs",
     "/views/keys/grants.mjs",
     "/views/keys/labels.mjs",

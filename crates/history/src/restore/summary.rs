@@ -45,6 +45,10 @@ pub struct JournalSummary {
     pub withheld: Vec<String>,
     /// The ids of the keys that a revival was asked for, and that no file of the repository has.
     pub not_found: Vec<String>,
+    /// The erased keys that stay out of the revival of their account, with the time of each erasure.
+    pub erased_left_out: BTreeMap<String, u64>,
+    /// The erased keys that come back because the operators have named them, likewise.
+    pub erased_revived: BTreeMap<String, u64>,
     /// The ids of the revived keys whose properties, policy or aliases come from an abandoned history.
     pub from_other_history: Vec<String>,
     /// The ids of the keys and stored keys that bring back something that somebody has deleted.

@@ -195,6 +195,14 @@ impl<'a> Revival<'a> {
                 self.summary.problems.push(fault.of(object.name));
             }
         }
+        let erased = self.wanted.erased.iter();
+        let mut erased: BTreeMap<String, u64> =
+            erased.map(|(key, time_ms)| (KeyId::new(*key.id()).to_string(), *time_ms)).collect();
+        if !self.wanted.is_by_id() {
+            // The files give a timeline to every key of the account.
+            self.timelines.retain(|key, _| !self.wanted.erased.contains_key(key));
+            self.summary.erased_left_out = std::mem::take(&mut erased);
+        }
         let Self { live, keyrings, mut context, mut summary, feature_level, .. } = self;
         let mut staged = StagedKeys {
             feature_level,
@@ -221,6 +229,8 @@ impl<'a> Revival<'a> {
             Preview { source: live, keyring, add_region: None, only_adds: true, revives: true };
         preview.add_keys(&staged.keys, &context, &mut summary)?;
         summary.stored_keys.maybe_deleted.retain(|it| !ended_with_parent.contains(it.bytes()));
+        erased.retain(|id, _| summary.keys.iter().any(|key| key.key_id == *id));
+        summary.erased_revived = erased;
         drop_known_keys(&mut staged.keys, &summary);
         Ok(ImportPlan { staged, summary })
     }

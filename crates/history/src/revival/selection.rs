@@ -16,7 +16,8 @@ use crate::error::{PlanError, UNREADABLE_KEYS};
 pub enum Selection {
     /// These keys.
     Keys(Vec<NamedKey>),
-    /// All keys of the account with this name or these 12 digits.
+    /// All keys of the account with this name or these 12 digits, except the erased ones. Somebody may
+    /// rely on the receipt of an erasure, so only the key's name undoes it.
     Account(String),
 }
 
@@ -65,6 +66,8 @@ pub(super) struct Wanted {
     account: Option<Account>,
     /// The keys that need a backup, each with the time of its destruction, if the domain knows of one.
     pub(super) keys: BTreeMap<RecordId, Option<u64>>,
+    /// The erased keys among the named ones, or in the account, each with the time of its erasure.
+    pub(super) erased: BTreeMap<RecordId, u64>,
 }
 
 impl Wanted {
@@ -73,7 +76,7 @@ impl Wanted {
         live: &MemoryStore,
         keyring: &Keyring,
     ) -> Result<Self, PlanError> {
-        let mut wanted = Self { account: None, keys: BTreeMap::new() };
+        let mut wanted = Self { account: None, keys: BTreeMap::new(), erased: BTreeMap::new() };
         match selection {
             Selection::Keys(keys) => {
                 for named @ NamedKey { id, .. } in keys {
@@ -81,6 +84,8 @@ impl Wanted {
                     let tombstone = read_record::<record::Tombstone>(live, keyring, tombstone)?;
                     tombstone.iter().try_for_each(|it| named.check_scope(live, &it.account))?;
                     let key = RecordId::new(Kind::Key, *id.bytes());
+                    let erased = tombstone.as_ref().and_then(|it| it.erased.as_ref());
+                    wanted.erased.extend(erased.map(|it| (key, it.time_ms)));
                     wanted.keys.insert(key, tombstone.map(|it| it.destroyed_ms));
                 }
             }
@@ -113,7 +118,11 @@ impl Wanted {
         for id in live.list(Kind::Tombstone, None, usize::MAX) {
             let tombstone = read_record::<record::Tombstone>(live, keyring, id)?;
             if let Some(tombstone) = tombstone.filter(|it| it.account == account.to_stored()) {
-                self.keys.insert(RecordId::new(Kind::Key, *id.id()), Some(tombstone.destroyed_ms));
+                let key = RecordId::new(Kind::Key, *id.id());
+                match &tombstone.erased {
+                    Some(erased) => _ = self.erased.insert(key, erased.time_ms),
+                    None => _ = self.keys.insert(key, Some(tombstone.destroyed_ms)),
+                }
             }
         }
         for id in live.list(Kind::Key, None, usize::MAX) {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 #![allow(clippy::print_stdout, reason = "the output of a search")]
 
+mod erasure;
 mod ledger;
 mod links;
 mod recovery;

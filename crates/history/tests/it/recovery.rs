@@ -26,6 +26,7 @@ use conclave_store::{MemoryStore, RecordId, View};
 use prost::Message;
 use zeroize::Zeroizing;
 
+use crate::erasure::SweepLedger;
 use crate::ledger::find_materials;
 use crate::repository::{Contents, Object};
 use crate::site::{Site, new_member};
@@ -174,6 +175,7 @@ impl World {
         plan.changes.iter().for_each(|change| records.replay(change).unwrap());
         self.check_replay(at, source, &plan, &records, until_ms);
         let Some(site) = self.open_site(at, records, region) else { return false };
+        site.check_erasures_stay(&self.sites[at]);
         self.sites[at] = site;
         self.delayed.retain(|(site, ..)| *site != at);
         let how = if is_disk { "promotion" } else { "restore" };
@@ -186,6 +188,7 @@ impl World {
             ),
         );
         self.commit_recovery(at, source, &plan);
+        self.sites[at].check_no_report_survives();
         self.sites[at].rotate_domain_key(&mut self.outside);
         let staged = plan.staged.unwrap_or_default();
         for marker in &staged.saved_markers {
@@ -225,6 +228,7 @@ impl World {
             root: Rc::new(root),
             changes: Vec::new(),
             trimmed: 0,
+            swept: SweepLedger::default(),
             ..old.clone()
         })
     }

@@ -3,15 +3,76 @@
 use std::collections::BTreeMap;
 
 use conclave_history::{ImportPlan, Query, Revival, Selection};
-use conclave_kms::KeyId;
-use conclave_proto::Feature;
+use conclave_input::time::DAY_MS;
+use conclave_kms::erasure::{ErasureState, Survey, read_awaiting};
+use conclave_kms::{KeyId, Request, Response};
 use conclave_proto::record::KeyState;
+use conclave_proto::{Feature, v1};
 use conclave_store::{Kind, RecordId, View};
 
 use crate::recovery::Opened;
 use crate::repository::Repository;
 use crate::site::ACCOUNT;
+use crate::start::Start;
 use crate::world::World;
+
+#[test]
+fn an_erased_key_comes_back_by_its_name_but_not_with_its_account() {
+    let mut world = Start::new(Feature::LEVEL_MAX).begin(1);
+    let [erased, destroyed] = [create_key(&mut world), create_key(&mut world)];
+    world.back_up(0);
+    // The people's own copy of the repository, which no erasure reaches.
+    let copy = world.repositories[world.sites[0].repository].clone();
+    world.schedule_deletion(0, erased);
+    world.schedule_deletion(0, destroyed);
+    world.pass_week();
+    erase_key(&mut world, erased);
+    let listed = BTreeMap::from([(erased.to_string(), world.outside.now_ms)]);
+
+    let account = Selection::Account(ACCOUNT.to_owned());
+    let ImportPlan { staged, summary } = world.plan_revival(0, &copy, &account);
+    assert_eq!(summary.erased_left_out, listed);
+    assert!(summary.erased_revived.is_empty() && summary.not_found.is_empty(), "{summary:#?}");
+    world.add_staged(0, &staged, &summary);
+    assert!(world.key(0, destroyed).is_some() && world.key(0, erased).is_none());
+
+    let named = Selection::Keys(vec![erased.into()]);
+    let summary = world.plan_revival(0, &Repository::default(), &named).summary;
+    assert!(summary.erased_revived.is_empty(), "no file has the key: {summary:#?}");
+    let ImportPlan { staged, summary } = world.plan_revival(0, &copy, &named);
+    assert_eq!(summary.erased_revived, listed);
+    assert!(summary.erased_left_out.is_empty(), "{summary:#?}");
+    world.add_staged(0, &staged, &summary);
+    assert!(world.key(0, erased).is_some());
+}
+
+fn create_key(world: &mut World) -> KeyId {
+    let created = world.call(0, v1::CreateKeyRequest::default());
+    let Ok(Response::CreateKey(created)) = created else { panic!("the key is refused") };
+    KeyId::parse(&created.key_metadata.unwrap().key_id).unwrap()
+}
+
+/// Completes two rounds with clean reports in the first domain, and then erases only `key`.
+fn erase_key(world: &mut World, key: KeyId) {
+    for _ in 0..2 {
+        world.outside.now_ms += DAY_MS;
+        let now_ms = world.outside.now_ms;
+        let mut state = ErasureState::read(&world.sites[0].store).unwrap();
+        let voters = state.voter_ids();
+        let round = state.sweeps.start_round(&voters, false, now_ms);
+        for &voter in &voters {
+            assert!(state.sweeps.report(&voters, voter, round, &Survey::CLEAN, now_ms));
+        }
+        let writes = vec![state.sweeps.to_write()];
+        world.sites[0].commit_event(&mut world.outside, "SweepFiles", &[], writes);
+    }
+    let record = RecordId::new(Kind::Tombstone, *key.bytes());
+    let request = world.sites[0].with_context(&mut world.outside, |context| {
+        let tombstone = read_awaiting(context, record).unwrap().expect("the key is destroyed");
+        Request::erase_key(context, record, &tombstone).unwrap()
+    });
+    assert!(world.run(0, &request).is_ok(), "the erasure is refused");
+}
 
 impl World {
     /// `conclave backup import-keys`, for a destroyed key or for the whole account.
@@ -44,6 +105,11 @@ impl World {
         let saved = self.repositories[self.sites[at].repository].materials();
         for key in keys {
             let id = key.to_string();
+            if summary.erased_left_out.contains_key(&id) {
+                let stays_out = is_whole_account && self.key(at, key).is_none();
+                assert!(stays_out, "rule 3: an erased key is back without its name\n{id}");
+                continue;
+            }
             let is_skipped = summary.skipped.iter().any(|it| it.key_id == id);
             let is_saved = saved.iter().any(|it| it.owner() == id);
             let state = self.key(at, key).map(|it| it.state());

@@ -1,4 +1,4 @@
-//! The six rules, checked against the ledger.
+//! The first six rules, checked against the ledger. [`crate::erasure`] has the seventh.
 
 use std::collections::{BTreeMap, BTreeSet};
 

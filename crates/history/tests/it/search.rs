@@ -1,6 +1,7 @@
 //! Runs seeded histories. [`Seeds`] has the variables that choose other seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, available_parallelism};
 
@@ -15,6 +16,8 @@ use crate::world::{COPY, World};
 
 /// The number of fixed seeds, unless `CONCLAVE_HISTORIES` has another.
 const SHORT_COUNT: u64 = 24;
+/// The fixed seeds whose histories erase keys. So do all seeds with the last three digits 750 to 999.
+const ERASING_SEEDS: Range<u64> = 750..758;
 const STEPS: usize = 30;
 /// A region that neither domain allows at first.
 const EMERGENCY_REGION: &str = "syd";
@@ -47,8 +50,14 @@ enum Step {
     TryRestore,
     ImportKeys,
     Revive,
+    StartRound,
+    Report,
+    Erase,
+    /// The last three steps in their order.
+    Sweep,
 }
 
+/// All but those of erasure, which only some histories have.
 const ALL_STEPS: &[Step] = {
     use Step::*;
     &[
@@ -96,7 +105,8 @@ struct Theme {
 fn no_history_breaks_a_rule() {
     let levels = Levels::having(Feature::ContinuousBackup);
     let count = std::env::var("CONCLAVE_HISTORIES").map_or(SHORT_COUNT, |it| it.parse().unwrap());
-    let seeds = Seeds::from_env((0..count).chain(levels.older_seeds()));
+    let erasing = ERASING_SEEDS.filter(|seed| *seed >= count);
+    let seeds = Seeds::from_env((0..count).chain(erasing).chain(levels.older_seeds()));
     let is_short = seeds.is_fixed() && count == SHORT_COUNT;
     let threads = if is_short { 1 } else { available_parallelism().unwrap().get() };
     let outcomes: Vec<_> = thread::scope(|scope| {
@@ -113,7 +123,7 @@ fn no_history_breaks_a_rule() {
 
 /// Each bug with the rule that it breaks, and a seed that shows it. If the histories change, the test
 /// tries the next seeds, and prints the one that works.
-const PLANTED: [(Bug, &str, u64); 7] = [
+const PLANTED: [(Bug, &str, u64); 8] = [
     (Bug::PendingImportDropped, "rule 2", 136),
     (Bug::ObjectsCoverBackups, "rule 1", 80),
     (Bug::LostReplicaCountsAsDestroyed, "rule 2", 445),
@@ -121,6 +131,7 @@ const PLANTED: [(Bug, &str, u64); 7] = [
     (Bug::RestoredCopyDials, "rule 4", 0),
     (Bug::ImportLeavesNoGap, "rule 5", 307),
     (Bug::TrimmedLogKeepsBackups, "rule 6", 64),
+    (Bug::SecondRoundSkipped, "rule 7", 750),
 ];
 
 #[test]
@@ -164,10 +175,12 @@ fn search(seeds: &Seeds, levels: &Levels) -> Outcome {
 }
 
 /// What the fixed seeds must reach.
-const EVENTS: [&str; 13] = [
+const EVENTS: [&str; 15] = [
     "CreateStoredKey",
     "DeleteImportedKeyMaterial",
     "DestroyKey",
+    "EraseKey",
+    "ErasureUndone",
     "ImportTransitKey",
     "MaterialStored",
     "PutResidencyRules",
@@ -183,7 +196,8 @@ const EVENTS: [&str; 13] = [
 /// Returns the log, and the first line of the failure.
 fn run(start: &Start, seed: u64) -> (Vec<String>, Option<String>) {
     let mut world = start.begin(seed);
-    let failure = catch_unwind(AssertUnwindSafe(|| world.run_history())).err().map(|panic| {
+    let erases = seed % 1_000 >= ERASING_SEEDS.start;
+    let failure = catch_unwind(AssertUnwindSafe(|| world.run_history(erases))).err().map(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
         text.lines().next().unwrap_or_default().to_owned()
@@ -192,7 +206,7 @@ fn run(start: &Start, seed: u64) -> (Vec<String>, Option<String>) {
 }
 
 impl World {
-    fn run_history(&mut self) {
+    fn run_history(&mut self, erases: bool) {
         let mut theme = self.draw_theme();
         for at in [0, 1] {
             let mode = ["follow", "require"][self.pick(2)].to_owned();
@@ -207,7 +221,9 @@ impl World {
             self.take_step(Step::Replicate, 0, &theme);
             self.take_step(Step::ImportMaterial, 0, &theme);
         }
-        if self.pick(2) == 0 {
+        if erases {
+            self.take_erasing_opening(&mut theme);
+        } else if self.pick(2) == 0 {
             self.take_opening(&mut theme);
         }
         for _ in 0..STEPS {
@@ -262,6 +278,22 @@ impl World {
             self.take_step(*step, 0, theme);
             self.save(0, true);
         }
+    }
+
+    /// Erases a key, and adds the steps of erasure to the theme.
+    fn take_erasing_opening(&mut self, theme: &mut Theme) {
+        use Step::*;
+        theme.steps.extend([Destroy, StartRound, Report, Erase, Sweep, Sweep, Revive]);
+        let last = [Revive, Revive, RestoreUntil, Promote][self.pick(4)];
+        // A key with a replica is not destroyed at once.
+        let favourite_key = std::mem::replace(&mut theme.favourite_key, 2);
+        for step in [Create, Destroy, Sweep, Sweep, last] {
+            self.take_step(step, 0, theme);
+            self.exchange();
+            self.save(0, true);
+            theme.moments_ms.push(self.outside.now_ms);
+        }
+        theme.favourite_key = favourite_key;
     }
 
     fn draw_theme(&mut self) -> Theme {
@@ -324,6 +356,14 @@ impl World {
                 self.import_keys(domain, from);
             }
             Step::Revive => self.revive(at),
+            Step::StartRound => self.start_round(at),
+            Step::Report => self.report_sweep(at),
+            Step::Erase => self.erase_keys(at),
+            Step::Sweep => {
+                for step in [Step::StartRound, Step::Report, Step::Erase] {
+                    self.take_step(step, at, theme);
+                }
+            }
             _ => {
                 if let Some(key) = self.pick_key(at, theme.favourite_key) {
                     self.change_key(step, at, key);

@@ -21,6 +21,8 @@ use conclave_store::{MemoryStore, SavedChange, TxnBody, View, Write, public};
 use prost::Message;
 use zeroize::Zeroizing;
 
+use crate::erasure::SweepLedger;
+
 pub(crate) const ACCOUNT: &str = "000000000001";
 
 /// The clock and the randomness of one run, which no restore turns back.
@@ -48,6 +50,7 @@ pub(crate) struct Site {
     pub(crate) changes: Vec<Arc<SavedChange>>,
     /// The number of audit entries that have moved to the archive.
     pub(crate) trimmed: u64,
+    pub(crate) swept: SweepLedger,
 }
 
 impl Site {

@@ -5,14 +5,16 @@ use std::rc::Rc;
 use conclave_crypto::SeededEntropy;
 use conclave_crypto::rsa::{EncryptingKey, Oaep};
 use conclave_input::time::DAY_MS;
+use conclave_kms::erasure::unwatched_until;
 use conclave_kms::{DomainInfo, KeyId, Request, Response, decide_blocking};
-use conclave_proto::{record, v1};
+use conclave_proto::{Feature, record, v1};
 use conclave_seal::membership::Placement;
 use conclave_seal::{DomainInitInput, OperatorSplit, RecoveryKind, SealKind, init_domain};
 use conclave_store::{Kind, MemoryStore, RecordId, Write, feature_level};
 use prost::Message;
 use zeroize::Zeroizing;
 
+use crate::erasure::SweepLedger;
 use crate::ledger::Ledger;
 use crate::repository::Repository;
 use crate::site::{ACCOUNT, Site, Surroundings, new_member};
@@ -140,13 +142,15 @@ fn new_site(domain: usize, level: u32) -> Site {
         Write::put(id, init.keyring.encrypt_record(&id, plaintext, &mut entropy))
     };
     let placement = record::Placement { regions: vec![region.into()], ..Default::default() };
-    store.write(vec![
+    let mut writes = vec![
         feature_level::raise_to(level),
         Placement::parse(&placement).unwrap().to_write(),
         put(RecordId::singleton(Kind::AccessSettings), &settings.encode_to_vec()),
         put(init.keyring.name_id(Kind::Principal, ACCOUNT, "admin"), &admin.encode_to_vec()),
         put(init.keyring.name_id(Kind::Role, ACCOUNT, STORING_ROLE), &role.encode_to_vec()),
-    ]);
+    ];
+    writes.extend(Feature::Erasure.is_in(level).then(|| unwatched_until(0)));
+    store.write(writes);
     let share = Zeroizing::new(init.operator_shares[0].expose().to_owned());
     let operator = conclave_seal::OperatorKeyRecord::RECORD.read(&store).unwrap().unwrap();
     let shares = std::slice::from_ref(&share);
@@ -164,5 +168,6 @@ fn new_site(domain: usize, level: u32) -> Site {
         complete_after: 0,
         changes: Vec::new(),
         trimmed: 0,
+        swept: SweepLedger::default(),
     }
 }

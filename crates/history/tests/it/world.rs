@@ -123,7 +123,8 @@ impl World {
             .iter()
             .any(|it| matches!(it.record.kind(), Kind::Key | Kind::StoredKey));
         let before = writes_key.then(|| {
-            (read_keys(&site.store, &site.keyring), held_materials(&site.store, &site.keyring))
+            let keys = read_keys(&site.store, &site.keyring);
+            (keys, held_materials(&site.store, &site.keyring), site.tombstones())
         });
         let entry = site.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
         if !site.commit(plan.body, self.outside.now_ms) {
@@ -136,8 +137,9 @@ impl World {
             line.extend([" ", &pair.name, "=", &pair.value]);
         }
         self.note(at, format!("{line} {}", entry.reason));
-        if let Some((keys, held)) = before {
+        if let Some((keys, held, tombstones)) = before {
             self.observe(at, action, &keys, &held);
+            self.observe_new_keys(at, action, &entry, &keys, &tombstones);
         }
         Some(plan.reply)
     }
@@ -316,6 +318,6 @@ impl World {
     }
 }
 
-fn is_multi_region(key: KeyId) -> bool {
+pub(crate) fn is_multi_region(key: KeyId) -> bool {
     key.to_string().starts_with("mrk-")
 }

@@ -1,9 +1,10 @@
 //! A cache of decoded records, which saves decrypting and parsing a record for every request.
 //!
-//! Entries never need invalidation. An entry carries the digest of the encrypted record, and is a
+//! An entry carries the digest of the encrypted record, and is a
 //! hit only while the node's state has the same digest. A changed record is therefore a miss.
 //!
-//! The cache holds key material in plaintext, so sealing a node (wiping its keys) clears the cache.
+//! The cache holds key material in plaintext. So sealing a node (wiping its keys) clears the cache, and
+//! the node drops a key from it as soon as the key's record has changed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::mem;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
-use conclave_store::{BlobDigest, Kind, RecordId};
+use conclave_store::{BlobDigest, Kind, RecordId, View};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message;
 
@@ -121,6 +122,26 @@ impl Cache {
     pub fn clear(&self) {
         *self.generations() = Generations::default();
         *self.catalog.write() = Catalog::default();
+    }
+
+    /// Drops the keys among `records` that `view` no longer has in the cached form. They may hold
+    /// material that is destroyed or deleted.
+    pub fn drop_outdated(&self, view: &dyn View, records: impl IntoIterator<Item = RecordId>) {
+        for id in records.into_iter().filter(|id| id.kind() == Kind::Key) {
+            let digest = view.digest(&id);
+            let Generations { young, old } = &mut *self.generations();
+            for generation in [young, old] {
+                if generation.get(&id).is_some_and(|(cached, _)| Some(*cached) != digest) {
+                    generation.remove(&id);
+                }
+            }
+        }
+    }
+
+    /// The ids of all cached records.
+    pub fn ids(&self) -> Vec<RecordId> {
+        let generations = self.generations();
+        generations.young.keys().chain(generations.old.keys()).copied().collect()
     }
 
     pub(crate) fn get(&self, id: &RecordId, digest: &BlobDigest) -> Option<CachedRecord> {

@@ -10,6 +10,7 @@ pub(crate) mod algorithm;
 pub(crate) mod aws_enum;
 pub(crate) mod built_in_role;
 pub(crate) mod certificate_family;
+pub(crate) mod erasure;
 pub(crate) mod grant;
 pub(crate) mod identity;
 pub(crate) mod journal;

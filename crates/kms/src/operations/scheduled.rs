@@ -21,6 +21,7 @@ use conclave_store::{ChildSet, Kind, RecordId};
 use prost::Message;
 
 use crate::engine::context::RequestContext;
+use crate::engine::reads::erasure::AWAITING;
 use crate::engine::reads::{ALIASES_MAX, key_record_id, tombstone_record_id};
 use crate::engine::request::{Request, RequestKind};
 use crate::model::material::Material;
@@ -274,15 +275,23 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
             txn.delete(last_change);
         }
     }
-    let tombstone = record::Tombstone {
+    let mut tombstone = record::Tombstone {
         key_id: key.id.bytes().to_vec(),
         account: key.account.to_stored(),
         destroyed_ms: txn.now_ms,
         domain_key: txn.keyring.domain_key_epoch(),
         copy_ids: key.copies.iter().flat_map(|it| it.used_ids()).map(|id| id.0).collect(),
+        ..record::Tombstone::default()
     };
-    let tombstone = Secret::from_vec(tombstone.encode_to_vec());
-    txn.put(tombstone_record_id(key.id), &tombstone);
+    if txn.reads.has(Feature::Erasure)? {
+        tombstone.created_ms = Some(key.created_ms);
+        tombstone.was_replicated = key.copies.is_some();
+        tombstone.was_imported = key.external || key.transit.is_some();
+        let tombstone = Secret::from_vec(tombstone.encode_to_vec());
+        txn.put_child(AWAITING.parent, tombstone_record_id(key.id), &tombstone);
+    } else {
+        txn.put_message(tombstone_record_id(key.id), &tombstone);
+    }
     // A key that is pending deletion gets no stored key, so the guard on the key suffices.
     if !has_grants(txn, key.id) && txn.reads.unguarded_count_stored_keys(key.id) == 0 {
         txn.delete(due);

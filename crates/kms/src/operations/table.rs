@@ -208,6 +208,8 @@ macro_rules! operation_table {
             kms RotateKey: internal, scope Domain, roles [];
             kms DeleteExpiredKeyMaterial: internal, scope Domain, roles [];
             kms DestroyKey: internal, scope Domain, roles [];
+            /// Records that a destroyed key has left the files of the cluster.
+            conclave EraseKey: internal, scope Domain, roles [];
             kms DeleteGrantsOfDestroyedKey: internal, scope Domain, roles [];
             kms GetKeyTombstone: read(keys::GetKeyTombstone::parse), scope Account, roles [KeyAdministrator, Auditor];
 

@@ -9,6 +9,7 @@ mod calendar;
 mod certificates;
 mod common;
 mod credentials;
+mod erasure;
 mod every_request;
 mod exempt_keys;
 mod formats;

@@ -161,6 +161,26 @@ impl SegmentAllocator {
         }
     }
 
+    /// Whether [`Self::take`] would return a segment at once.
+    pub(super) fn has_blank(&self) -> bool {
+        !self.shared.state().ready.is_empty()
+    }
+
+    /// Fails after the permanent error that has ended the creation of segments.
+    pub(super) fn check_healthy(&self) -> io::Result<()> {
+        match &self.shared.state().failure {
+            Some((kind, reason)) => Err(io::Error::new(*kind, reason.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// The first segment that a start after a power loss would find.
+    pub(super) fn find_oldest_segment(&self) -> io::Result<Option<SegmentNumber>> {
+        let names = self.shared.dir.names()?;
+        self.shared.dir.sync()?;
+        Ok(names.iter().filter_map(|name| SegmentNumber::from_file_name(name)).min())
+    }
+
     /// Queues a segment for removal, after all older segments.
     pub(super) fn discard(&self, number: SegmentNumber) {
         let mut state = self.shared.state();

@@ -72,6 +72,8 @@ pub(super) struct Journal {
     marks: Vec<(u64, usize, usize)>,
     /// Durable entries that wait for [`Journal::take_placed`].
     placed: Vec<(u64, Slot)>,
+    /// Whether the next batch should begin a segment.
+    wants_roll: bool,
     /// A reused buffer.
     sector_buffer: Vec<u8>,
 }
@@ -157,6 +159,7 @@ impl Journal {
             hash: BatchHash::default(),
             marks: Vec::new(),
             placed: Vec::new(),
+            wants_roll: false,
             sector_buffer: Vec::new(),
         };
         Ok((journal, log_end))
@@ -207,7 +210,17 @@ impl Journal {
         let mut payload = std::mem::take(&mut self.payload);
         let sectors = sectors_for(payload.len() + TAG_FRAME) as u32;
         let mut prologue = Vec::new();
-        if self.active.next_sector + sectors + CLOSING_SECTORS > self.active.sectors {
+        let is_full = self.active.next_sector + sectors + CLOSING_SECTORS > self.active.sectors;
+        let is_requested =
+            std::mem::take(&mut self.wants_roll) && (is_full || self.allocator.has_blank());
+        if is_requested {
+            // Truncated entries with high indexes must not keep their segments.
+            let last_index = self.durable.bounds.last.map(|last| last.index);
+            for used in &mut self.used_segments {
+                used.last_index = used.last_index.min(last_index);
+            }
+        }
+        if is_full || is_requested {
             self.roll(key)?;
             encode_prologue(&Prologue { meta: self.durable, history: self.history }, &mut prologue);
         }
@@ -232,6 +245,11 @@ impl Journal {
         self.shrink();
         self.discard_purged_segments();
         Ok(())
+    }
+
+    /// Lets the next batch begin a segment, unless it would have to wait for one.
+    pub(super) fn request_roll(&mut self) {
+        self.wants_roll = true;
     }
 
     /// The positions of the entries that became durable since the last call.

@@ -14,6 +14,7 @@
 //! - `memory` and `read`: recent entries from memory, older entries from the disk.
 //! - `slot`: the place of an entry on the disk, and the tag that checks a read.
 //! - `tail`: the end of the log and the age of its entries.
+//! - `fresh_segment`: begins a new segment, so that the older ones can go.
 //! - `lock`: creates and locks the directory.
 //! - `replay`: checks the files at a start.
 //! - `format`: the bytes on the disk.
@@ -57,6 +58,7 @@ mod allocator;
 mod dir;
 mod error;
 mod format;
+mod fresh_segment;
 pub(crate) mod fuzzing;
 mod journal;
 mod lock;
@@ -75,10 +77,11 @@ pub use self::dir::{LogDir, SegmentFile};
 pub use self::error::{Damage, OpenError};
 pub use self::format::history::LogEnd;
 pub use self::format::ids::LogOwner;
+pub use self::fresh_segment::FreshSegment;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
 pub(crate) use self::allocator::LogSpace;
 pub(crate) use self::lock::lock_log_dir;
-pub(crate) use self::store::MacWriter;
+pub(crate) use self::store::WeakLog;
 pub(crate) use self::tail::LogTail;
 pub(crate) use self::writer::Backlog;

@@ -49,6 +49,11 @@ impl OpenFiles {
         self.open.write().insert(number, file);
     }
 
+    /// The segment that is being written.
+    pub(super) fn newest(&self) -> SegmentNumber {
+        *self.open.read().keys().next_back().expect("the active segment is never removed")
+    }
+
     pub(super) fn remove(&self, number: SegmentNumber) {
         self.open.write().remove(&number);
     }

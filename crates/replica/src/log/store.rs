@@ -50,14 +50,14 @@ const BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// the queued writes, but not for space on a full disk.
 #[derive(Clone)]
 pub struct LogStore {
-    inner: Arc<Inner>,
+    pub(super) inner: Arc<Inner>,
 }
 
-struct Inner {
+pub(super) struct Inner {
     log_end: LogEnd,
     mac: Arc<DiskMac>,
-    files: Arc<OpenFiles>,
-    allocator: Arc<SegmentAllocator>,
+    pub(super) files: Arc<OpenFiles>,
+    pub(super) allocator: Arc<SegmentAllocator>,
     memory: Arc<Mutex<MemoryLog>>,
     durable: Arc<DurablePosition>,
     backlog: Arc<Backlog>,
@@ -68,15 +68,13 @@ struct Inner {
     writer: Option<JoinHandle<()>>,
 }
 
-/// A weak handle that can append a MAC under the current key.
-pub(crate) struct MacWriter(Weak<Inner>);
+/// A handle that does not keep the log open.
+pub(crate) struct WeakLog(Weak<Inner>);
 
-impl MacWriter {
-    /// Returns when the MAC is durable.
-    pub(crate) async fn write_mac(&self) -> io::Result<()> {
-        let closed = || io::Error::other("the Raft log is closed");
-        let log = LogStore { inner: self.0.upgrade().ok_or_else(closed)? };
-        log.durable(|done| WriteRequest::Mac { done }).await
+impl WeakLog {
+    pub(crate) fn open(&self) -> io::Result<LogStore> {
+        let inner = self.0.upgrade().ok_or_else(|| io::Error::other("the Raft log is closed"))?;
+        Ok(LogStore { inner })
     }
 }
 
@@ -243,9 +241,13 @@ impl LogStore {
         self.inner.tail.clone()
     }
 
-    /// The returned handle does not keep the log open.
-    pub(crate) fn mac_writer(&self) -> MacWriter {
-        MacWriter(Arc::downgrade(&self.inner))
+    pub(crate) fn downgrade(&self) -> WeakLog {
+        WeakLog(Arc::downgrade(&self.inner))
+    }
+
+    /// Appends a MAC under the current key, and returns when it is durable.
+    pub(crate) async fn write_mac(&self) -> io::Result<()> {
+        self.durable(|done| WriteRequest::Mac { done }).await
     }
 
     /// Bytes on disk of the entries since the last purge.
@@ -307,7 +309,10 @@ impl LogStore {
     }
 
     /// Queues a request, and waits until the request is durable.
-    async fn durable(&self, request: impl FnOnce(DoneSender) -> WriteRequest) -> io::Result<()> {
+    pub(super) async fn durable(
+        &self,
+        request: impl FnOnce(DoneSender) -> WriteRequest,
+    ) -> io::Result<()> {
         let (done, result) = oneshot::channel();
         self.queue(request(done))?;
         let lost = |_| io::Error::other("the Raft log's writer has stopped");

@@ -66,6 +66,10 @@ pub(super) enum WriteRequest {
     Mac {
         done: DoneSender,
     },
+    /// Forces a commit that begins a new segment, if a blank one is ready.
+    Roll {
+        done: DoneSender,
+    },
 }
 
 /// Bytes of appends that were queued and are not durable, and the speed of the disk.
@@ -177,6 +181,10 @@ impl Writer {
                 return;
             }
             WriteRequest::Close => return,
+            WriteRequest::Roll { done } => {
+                self.journal.request_roll();
+                return self.take(WriteRequest::Mac { done }, group);
+            }
             WriteRequest::Mac { done } => {
                 // The journal skips an empty commit, so repeat the committed log id as content.
                 self.committed.get_or_insert(self.journal.durable().committed);

@@ -16,6 +16,7 @@
 
 mod backup;
 mod fence;
+mod file_sweep;
 mod history;
 mod measurements;
 mod membership;
@@ -56,6 +57,7 @@ use crate::state_machine::AppliedView;
 
 pub use self::backup::SnapshotFile;
 pub use self::fence::PollOutcome;
+pub use self::file_sweep::SweepError;
 pub use self::measurements::FollowerProgress;
 pub use self::start::StartError;
 pub use self::status::ReplicaStatus;
@@ -206,7 +208,7 @@ impl Replica {
     /// # Errors
     /// If a disk write fails, or the replica has stopped.
     pub async fn write_mac(&self) -> io::Result<()> {
-        self.core.mac_writer.write_mac().await
+        self.core.log.open()?.write_mac().await
     }
 
     /// Stops Raft until the process restarts. [`Replica::status`] shows the reason.

@@ -108,7 +108,8 @@ impl Replica {
             readiness: readiness.clone(),
         };
         let log_end = log.log_end();
-        let (disk_space, mac_writer) = (log.disk_space(), log.mac_writer());
+        let disk_space = log.disk_space();
+        let weak_log = log.downgrade();
         let log_backlog = log.backlog();
         let log_space = log.space();
         let log_panic = log.thread_panic();
@@ -131,7 +132,8 @@ impl Replica {
             reserve,
             audit_bytes_per_day: parking_lot::Mutex::default(),
             log_backlog,
-            mac_writer,
+            log: weak_log,
+            sweep_lock: Mutex::new(None),
             mac,
             log_end,
             log_tail,

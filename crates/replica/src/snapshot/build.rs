@@ -93,7 +93,10 @@ impl SnapshotStore {
             let archived = applied.audit_log().advance_start(start)?;
             archived.remove();
         }
-        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
+        Ok(Snapshot {
+            meta,
+            snapshot: SnapshotData { file, fingerprint, received: None, _reader: None },
+        })
     }
 }
 

@@ -76,7 +76,7 @@ impl ReceivedSnapshot {
         let CheckedSnapshot { meta, path, fingerprint, .. } = self.current;
         let file = File::open(&path).on(&path)?;
         let received = Some(PendingInstall { path, entries });
-        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received } })
+        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received, _reader: None } })
     }
 }
 
@@ -155,7 +155,8 @@ impl SnapshotStore {
         self.make_current(&received.path, current)?;
         let archived = applied.audit_log().advance_start(restored.audit_start.clone())?;
         archived.remove();
-        applied.replace(restored, index).map_err(failed)
+        applied.replace(restored, index);
+        Ok(())
     }
 
     /// Adds a fetched segment to the audit log, and durably shortens the gap. After a crash in

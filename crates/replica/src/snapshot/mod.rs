@@ -13,6 +13,8 @@ mod error;
 mod file;
 mod gaps;
 mod install;
+#[cfg(test)]
+mod rewrite_tests;
 mod staging;
 mod store;
 #[cfg(test)]

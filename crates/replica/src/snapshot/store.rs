@@ -32,6 +32,7 @@ use crate::disk::{
 };
 use crate::state_machine::{Record, RestoredState};
 use crate::types::{Leader, Membership, RaftId, SnapshotMeta};
+use crate::work_tracker::{WorkTicket, WorkTracker};
 
 /// openraft's snapshot type.
 pub(crate) type Snapshot = openraft::storage::Snapshot<Leader, Membership, SnapshotData>;
@@ -48,6 +49,8 @@ pub(crate) struct SnapshotData {
     pub(super) fingerprint: Fingerprint,
     /// `Some` for a received snapshot that waits to be installed.
     pub(super) received: Option<PendingInstall>,
+    /// `Some` if the file may be read after a newer snapshot has replaced it.
+    pub(super) _reader: Option<WorkTicket>,
 }
 
 pub(super) struct PendingInstall {
@@ -85,6 +88,8 @@ pub(crate) struct SnapshotStore {
     /// Held while a snapshot is built or installed.
     working: Mutex<()>,
     pub(super) lacks_space: AtomicBool,
+    /// Those who have a snapshot open.
+    pub(crate) readers: WorkTracker,
 }
 
 /// A snapshot file that was checked.
@@ -118,10 +123,11 @@ impl CheckedSnapshot {
         self.path.file_name().is_some_and(|name| name == self.file_name(Some(key)).as_str())
     }
 
-    fn open(&self) -> Result<Snapshot, SnapshotError> {
+    fn open(&self, reader: WorkTicket) -> Result<Snapshot, SnapshotError> {
         let file = open_file(&self.path).on(&self.path)?;
         let CheckedSnapshot { meta, fingerprint, .. } = self.clone();
-        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
+        let snapshot = SnapshotData { file, fingerprint, received: None, _reader: Some(reader) };
+        Ok(Snapshot { meta, snapshot })
     }
 }
 
@@ -142,6 +148,7 @@ impl SnapshotStore {
             current: Mutex::default(),
             working: Mutex::default(),
             lacks_space: AtomicBool::new(false),
+            readers: WorkTracker::default(),
         };
         let mut newest: Option<(u64, PathBuf)> = None;
         for entry in fs::read_dir(&store.dir).on(&store.dir)? {
@@ -166,6 +173,17 @@ impl SnapshotStore {
         self.remove_others()
     }
 
+    /// Durably removes all snapshots but the current one. Fails if a transfer has left its file.
+    pub(crate) fn remove_older_files(&self) -> Result<(), SnapshotError> {
+        let _exclusive = self.lock_exclusive();
+        self.remove_others()?;
+        let received = self.dir.join(RECEIVING);
+        if received.try_exists().on(&received)? {
+            return Ok(Err(io::Error::other("a transfer has not removed it")).on(&received)?);
+        }
+        Ok(sync_dir(&self.dir).on(&self.dir)?)
+    }
+
     /// A store without a directory, for reading snapshot files in other places.
     pub(crate) fn detached(config: &ReplicaConfig) -> Self {
         Self {
@@ -176,12 +194,13 @@ impl SnapshotStore {
             current: Mutex::default(),
             working: Mutex::default(),
             lacks_space: AtomicBool::new(false),
+            readers: WorkTracker::default(),
         }
     }
 
     /// Opens the current snapshot.
     pub(crate) fn get(&self) -> Result<Option<Snapshot>, SnapshotError> {
-        self.current().as_ref().map(CheckedSnapshot::open).transpose()
+        self.current().as_ref().map(|current| current.open(self.readers.begin())).transpose()
     }
 
     /// The last log index in the current snapshot.
@@ -327,7 +346,7 @@ impl SnapshotStore {
         Ok(())
     }
 
-    pub(super) fn lock_exclusive(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock_exclusive(&self) -> MutexGuard<'_, ()> {
         self.working.lock()
     }
 

@@ -24,8 +24,8 @@ use tokio::sync::{mpsc, watch};
 use super::changes::ChangeBuffer;
 use super::checkpoints::Checkpoints;
 use super::content::{AppliedContent, RestoredState};
-use super::error::ApplyError;
-use super::index::{BlobIndex, IndexError};
+use super::error::{ApplyError, IndexError};
+use super::index::BlobIndex;
 use super::recent::RecentEntries;
 use super::view::AppliedView;
 use crate::audit_log::Readers;
@@ -298,16 +298,12 @@ impl AppliedState {
 
     /// An empty index for [`Self::replace`].
     pub(crate) fn next_index(&self) -> Result<BlobIndex, IndexError> {
-        self.read(|content| content.index.successor())
+        BlobIndex::create_beside(&self.read(|content| content.index.dir.clone()))
     }
 
     /// Replaces the applied state with a received snapshot. The snapshot's chain entries must be on
     /// the disk already.
-    pub(crate) fn replace(
-        &self,
-        restored: RestoredState,
-        mut index: BlobIndex,
-    ) -> Result<(), IndexError> {
+    pub(crate) fn replace(&self, restored: RestoredState, mut index: BlobIndex) {
         let RestoredState { mut state, last_applied, membership, .. } = restored;
         let applied_index = state.applied().0;
         let time_ms = state.time().0;
@@ -323,7 +319,6 @@ impl AppliedState {
         }
         self.clock.record_timestamp(time_ms);
         self.applied_index.send_replace(applied_index);
-        index.discard()
     }
 }
 

@@ -11,7 +11,8 @@ use conclave_store::{AuditStart, RecordId, State};
 use parking_lot::Mutex;
 
 use super::changes::ChangeBuffer;
-use super::index::{BlobIndex, IndexError};
+use super::error::IndexError;
+use super::index::BlobIndex;
 use super::written_keys::WrittenKeys;
 use crate::audit_log::Gap;
 use crate::config::ReplicaConfig;

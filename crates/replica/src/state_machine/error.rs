@@ -1,9 +1,11 @@
-//! The errors of apply.
+//! The errors of apply, and of the blob index.
+
+use std::path::PathBuf;
 
 use conclave_store::Fatal;
 
-use super::index::IndexError;
 use crate::audit_log::AuditLogError;
+use crate::disk::FileError;
 
 /// A fatal error of apply. The replica stops.
 #[derive(Debug, thiserror::Error)]
@@ -22,4 +24,18 @@ pub enum ApplyError {
     AuditLog(#[from] AuditLogError),
     #[error(transparent)]
     BlobIndex(#[from] IndexError),
+}
+
+/// A failure of the blob index. The node stops, and rebuilds the index at the next start.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum IndexError {
+    #[error("blob index: {0}")]
+    File(#[from] FileError),
+    #[error("blob index: {0}")]
+    Sled(#[from] sled::Error),
+    #[error("blob index: {0}")]
+    Value(String),
+    #[error("blob index: a rewrite needs {needed} free bytes in {dir}")]
+    NoSpace { dir: PathBuf, needed: u64 },
 }

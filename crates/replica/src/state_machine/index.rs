@@ -11,55 +11,41 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use bincode::config::{Configuration, standard};
 use conclave_planted_bugs::Bug;
 use conclave_store::{BlobDigest, Kind, ReadError, RecordId, public};
 use parking_lot::{Mutex, RwLock};
-use rustix::fs::{FallocateFlags, fallocate};
 
+use super::error::IndexError;
 use super::pack::BlobPack;
-use crate::disk::{FileError, OnFile, free_bytes, no_follow};
-
-const CACHE_BYTES: u64 = 32 << 20;
-const ENCODING: Configuration = standard();
-
-/// The prefix of each blob. The format needs no version, because the index does not outlive the
-/// process.
-#[derive(bincode::Encode, bincode::Decode)]
-struct ValueHeader {
-    /// The index of the log entry that wrote the blob.
-    written_at: u64,
-}
-
-/// Disk space reserved beyond the end of sled's file, because a full disk is fatal for sled. A Raft
-/// log on the same disk stops accepting entries before the reserve is used up.
-const RESERVED_BYTES: u64 = 64 << 20;
-/// The reserve is renewed after this many written bytes.
-const RESERVE_EVERY: u64 = 4 << 20;
+use super::written::WrittenBlobs;
+use crate::disk::OnFile;
 
 /// Enough to show that the disk fails.
 const UNREADABLE_MAX: usize = 8;
-
-/// An index and its successor take turns with these trees of sled.
-const TREES: [&str; 2] = ["even", "odd"];
 
 /// A record and its blob.
 pub(crate) type Record = (RecordId, Vec<u8>);
 
 /// A map from record id to blob.
 pub(crate) struct BlobIndex {
-    db: sled::Db,
-    /// The records that were written after the snapshot. They are erased from `pack`.
-    written: sled::Tree,
-    pack: BlobPack,
-    dir: PathBuf,
-    /// Bytes written since the last reservation.
-    unreserved: AtomicU64,
+    /// The records that were written after `pack`. They are erased from it.
+    written: WrittenBlobs,
+    /// `Some` while the files are being replaced. `pack` does not change then.
+    pub(super) rewrite: Option<Arc<Rewrite>>,
+    pub(super) pack: Arc<BlobPack>,
+    pub(super) dir: PathBuf,
     fixed: RwLock<BTreeMap<RecordId, Arc<[u8]>>>,
     /// The first records whose reads have failed.
     unreadable: Mutex<BTreeSet<RecordId>>,
+}
+
+/// The state of an index during a [rewrite](super::rewrite).
+pub(super) struct Rewrite {
+    /// The former `written`, which no longer changes.
+    pub(super) older: WrittenBlobs,
+    /// The records that were written or deleted since.
+    pub(super) changed: Mutex<BTreeSet<RecordId>>,
 }
 
 impl BlobIndex {
@@ -68,25 +54,17 @@ impl BlobIndex {
         if dir.exists() {
             fs::remove_dir_all(dir).on(dir)?;
         }
-        let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES);
-        let index = Self::in_tree(config.open()?, TREES[0], dir)?;
-        index.reserve();
-        Ok(index)
+        fs::create_dir_all(dir).on(dir)?;
+        Self::create_beside(dir)
     }
 
-    /// An empty index beside this one, for a received snapshot. [`Self::discard`] one of the two.
-    pub(crate) fn successor(&self) -> Result<Self, IndexError> {
-        let other = TREES[usize::from(self.written.name() == TREES[0])];
-        Self::in_tree(self.db.clone(), other, &self.dir)
-    }
-
-    fn in_tree(db: sled::Db, tree: &str, dir: &Path) -> Result<Self, IndexError> {
+    /// An empty index beside the one in `dir`. An index deletes its files when it is dropped.
+    pub(super) fn create_beside(dir: &Path) -> Result<Self, IndexError> {
         Ok(Self {
-            written: db.open_tree(tree)?,
-            db,
-            pack: BlobPack::create(dir)?,
+            written: WrittenBlobs::create(dir)?,
+            rewrite: None,
+            pack: Arc::new(BlobPack::create(dir)?),
             dir: dir.to_owned(),
-            unreserved: AtomicU64::new(0),
             fixed: RwLock::default(),
             unreadable: Mutex::default(),
         })
@@ -99,31 +77,31 @@ impl BlobIndex {
     ) -> Result<T, IndexError> {
         let mut loses_key = Bug::SnapshotLosesRecord.is_active();
         let mut stored = Ok(());
+        let pack = Arc::get_mut(&mut self.pack).expect("only a rewrite shares the pack");
         let result = read(&mut |(id, blob)| {
             let is_lost = id.kind() == Kind::Key && std::mem::take(&mut loses_key);
             if public::is_fixed(&id) {
                 self.fixed.get_mut().insert(id, blob.into());
             } else if stored.is_ok() && !is_lost {
-                stored = self.pack.push(id, &blob);
+                stored = pack.push(id, &blob);
             }
         });
         stored?;
-        self.pack.flush()?;
+        pack.flush()?;
         Ok(result)
     }
 
-    /// Reserves disk space in advance. A failure is no error, because the Raft log reports a full
-    /// disk.
-    fn reserve(&self) {
-        // On a shared disk that is full, the logs need the rest.
-        let bytes = free_bytes(&self.dir).map_or(RESERVED_BYTES, |it| RESERVED_BYTES.min(it / 2));
-        let reserved = no_follow().write(true).open(self.dir.join("db")).and_then(|file| {
-            let end = file.metadata()?.len();
-            Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, bytes)?)
-        });
-        if let Err(error) = reserved {
-            tracing::debug!(%error, "cannot reserve disk space for the blob index");
-        }
+    /// Sends all later writes to `written`.
+    pub(super) fn begin_rewrite(&mut self, written: WrittenBlobs) {
+        assert!(self.rewrite.is_none(), "the blobs of the earlier rewrite would be lost");
+        let older = std::mem::replace(&mut self.written, written);
+        self.rewrite = Some(Arc::new(Rewrite { older, changed: Mutex::default() }));
+    }
+
+    /// The files and directories of this index.
+    pub(super) fn paths(&self) -> Vec<PathBuf> {
+        let older = self.rewrite.as_ref().map(|rewrite| rewrite.older.path());
+        [self.written.path(), self.pack.path()].into_iter().chain(older).map(Into::into).collect()
     }
 
     /// Stores or removes the blob of `record`.
@@ -143,27 +121,16 @@ impl BlobIndex {
             };
             return Ok(());
         }
-        let key = record.to_bytes();
-        let Some(blob) = blob else {
-            self.written.remove(key)?;
-            return Ok(self.pack.erase(record)?);
+        let may_be_packed = match blob {
+            Some(blob) => self.written.insert(record, blob, written_at)?,
+            None => self.written.remove(record).map(|()| true)?,
         };
-        let mut value = bincode::encode_to_vec(ValueHeader { written_at }, ENCODING)
-            .map_err(|error| IndexError::Value(error.to_string()))?;
-        value.extend_from_slice(blob);
-        let bytes = (key.len() + value.len()) as u64;
-        if self.written.insert(key, value)?.is_none() {
-            self.pack.erase(record)?;
-        }
-        if self.unreserved.fetch_add(bytes, Ordering::Relaxed) > RESERVE_EVERY {
-            self.unreserved.store(0, Ordering::Relaxed);
-            self.reserve();
+        match &self.rewrite {
+            Some(rewrite) => _ = rewrite.changed.lock().insert(*record),
+            None if may_be_packed => self.pack.erase(record)?,
+            None => {}
         }
         Ok(())
-    }
-
-    pub(super) fn discard(self) -> Result<(), IndexError> {
-        Ok(self.written.clear()?)
     }
 
     /// The stored blob of `record`, without a digest check.
@@ -174,10 +141,18 @@ impl BlobIndex {
         if public::is_fixed(record) {
             return Ok(self.fixed.read().get(record).cloned());
         }
-        match self.written.get(record.to_bytes())? {
-            Some(value) => Ok(blob_of(&value).map(Arc::from)),
-            None => Ok(self.pack.get(record)?),
+        if let Some(blob) = self.written.get(record)? {
+            return Ok(Some(blob));
         }
+        if let Some(rewrite) = &self.rewrite {
+            if rewrite.changed.lock().contains(record) {
+                return Ok(None);
+            }
+            if let Some(blob) = rewrite.older.get(record)? {
+                return Ok(Some(blob));
+            }
+        }
+        Ok(self.pack.get(record)?)
     }
 
     /// The blob of `record`, which must have `digest`.
@@ -204,21 +179,4 @@ impl BlobIndex {
     pub(super) fn take_unreadable(&self) -> BTreeSet<RecordId> {
         std::mem::take(&mut self.unreadable.lock())
     }
-}
-
-fn blob_of(value: &[u8]) -> Option<&[u8]> {
-    let (_, read) = bincode::decode_from_slice::<ValueHeader, _>(value, ENCODING).ok()?;
-    value.get(read..)
-}
-
-/// A failure of the blob index. The node stops, and rebuilds the index at the next start.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
-pub enum IndexError {
-    #[error("blob index: {0}")]
-    File(#[from] FileError),
-    #[error("blob index: {0}")]
-    Sled(#[from] sled::Error),
-    #[error("blob index: {0}")]
-    Value(String),
 }

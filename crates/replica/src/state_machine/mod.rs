@@ -16,14 +16,15 @@ mod frozen;
 mod index;
 mod pack;
 mod recent;
+mod rewrite;
 #[cfg(test)]
 pub(crate) mod tests;
 mod view;
+mod written;
 mod written_keys;
 
 pub use self::changes::ChangeBuffer;
-pub use self::error::ApplyError;
-pub use self::index::IndexError;
+pub use self::error::{ApplyError, IndexError};
 pub use self::view::AppliedView;
 pub use self::written_keys::WrittenKeys;
 

@@ -5,13 +5,14 @@
 //! item   length of the blob u32 ‖ record id [17] ‖ blob
 //! ```
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use conclave_store::RecordId;
+use conclave_store::limits::MAX_BLOB_BYTES;
 use tempfile::NamedTempFile;
 
 use crate::disk::{FileError, OnFile};
@@ -40,6 +41,10 @@ impl BlobPack {
     pub(super) fn create(dir: &Path) -> Result<Self, FileError> {
         let file = NamedTempFile::with_prefix_in("pack-", dir).on(dir)?;
         Ok(Self { file, blocks: Vec::new(), bytes: 0, unwritten: Vec::new() })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.file.path()
     }
 
     /// The ids must ascend. The blob is readable after [`Self::flush`].
@@ -73,6 +78,28 @@ impl BlobPack {
         self.file.as_file().write_all_at(&vec![0; item.content.len()], offset).on(self.file.path())
     }
 
+    /// Passes all records to `visit`, in order. Nothing may be erased meanwhile.
+    pub(super) fn for_each<E: From<FileError>>(
+        &self,
+        mut visit: impl FnMut(RecordId, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let path = self.path();
+        let mut file = BufReader::with_capacity(WRITE_BYTES, self.file.reopen().on(path)?);
+        let mut item = Vec::new();
+        let mut last = None;
+        while !file.fill_buf().on(path)?.is_empty() {
+            read_item(&mut file, &mut item).on(path)?;
+            let (id, blob) = item.split_at(RecordId::LEN);
+            if id == [0; RecordId::LEN] {
+                continue;
+            }
+            let id = RecordId::parse(id).ok().filter(|id| Some(*id) > last);
+            last = id;
+            visit(id.ok_or(io::Error::from(ErrorKind::InvalidData)).on(path)?, blob)?;
+        }
+        Ok(())
+    }
+
     fn find(&self, id: &RecordId) -> io::Result<Option<FoundItem>> {
         let next = self.blocks.partition_point(|(first, _)| first <= id);
         let Some(&(_, block_offset)) = self.blocks[..next].last() else { return Ok(None) };
@@ -90,6 +117,18 @@ impl BlobPack {
         }
         Ok(None)
     }
+}
+
+/// Reads the id and the blob of the next item.
+fn read_item(file: &mut impl Read, item: &mut Vec<u8>) -> io::Result<()> {
+    let mut length = [0; 4];
+    file.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > MAX_BLOB_BYTES {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    item.resize(RecordId::LEN + length, 0);
+    file.read_exact(item)
 }
 
 #[cfg(test)]

@@ -263,6 +263,16 @@ impl Roster {
         self.retire_key(enrolment_key);
     }
 
+    /// Notes that a node leaves with a copy of the records.
+    pub fn note_departure(&mut self, now_ms: u64) {
+        self.0.departure_ms = self.0.departure_ms.max(now_ms);
+    }
+
+    /// The last time of [`Self::note_departure`], or 0.
+    pub fn last_departure_ms(&self) -> u64 {
+        self.0.departure_ms
+    }
+
     /// Refuses this enrolment key, and so its join token, from now on.
     pub fn retire_key(&mut self, enrolment_key: Vec<u8>) {
         push_former(&mut self.0.former_keys, enrolment_key);

@@ -10,21 +10,26 @@ use conclave_api::error::RequestError;
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{BackupError, Location, Repository, identity_object};
+use conclave_crypto::sha256;
+use conclave_kms::erasure::ErasureState;
 use conclave_kms::journal::{JournalMode, read_settings};
-use conclave_proto::record::{Backups, JournalRepository, VerifiedBackup};
+use conclave_proto::Feature;
+use conclave_proto::record::{Backups, JournalRepository, ScheduledRepository, VerifiedBackup};
 use conclave_store::{ReadError, View, Write, public};
 use parking_lot::Mutex;
 use prost::Message;
 use tracing::info;
 
+use crate::config::BackupSchedule;
 use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
+use crate::execute::sweeps::commit_sweeps;
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 use crate::links::leader::is_open_leader;
 
 /// Opens the location in a node's `[backup]`.
-pub(super) struct RepositoryAccess<'a> {
+pub(crate) struct RepositoryAccess<'a> {
     hosted: &'a HostedDomain,
     pub(super) location: &'a Location,
     /// An identity whose commit has failed. The next attempt reuses it, and so leaves no litter.
@@ -35,7 +40,7 @@ pub(super) struct RepositoryAccess<'a> {
 
 /// Why a node cannot work with its repository.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AccessError {
+pub(crate) enum AccessError {
     /// Has nothing from the store, so a finding may quote it.
     #[error("{location} is not the repository of the key journal, because it lacks {lacks}")]
     WrongLocation { location: String, lacks: String },
@@ -70,7 +75,7 @@ enum Requirement {
 }
 
 impl<'a> RepositoryAccess<'a> {
-    pub(super) fn new(hosted: &'a HostedDomain, location: &'a Location) -> Self {
+    pub(crate) fn new(hosted: &'a HostedDomain, location: &'a Location) -> Self {
         Self { hosted, location, unrecorded_id: None, bucket: Mutex::default() }
     }
 
@@ -112,7 +117,7 @@ impl<'a> RepositoryAccess<'a> {
 
     /// Like [`Self::open`], but adopts nothing. A location with the recorded backup counts already,
     /// because a leader of 0.4 never adopts one.
-    pub(super) async fn open_adopted(&self) -> Result<Repository, AccessError> {
+    pub(crate) async fn open_adopted(&self) -> Result<Repository, AccessError> {
         let (requirement, _) = self.read_requirement()?;
         let repository = self.connect(&requirement).await?;
         match requirement {
@@ -127,6 +132,55 @@ impl<'a> RepositoryAccess<'a> {
         let (requirement, _) = self.read_requirement()?;
         self.check(repository, &requirement).await?;
         requirement.is_settled().then_some(()).ok_or(AccessError::AwaitsAdoption)
+    }
+
+    /// The repository for the record of the sweeps. It gets an identity if it has none, also without
+    /// the key journal, so that an emptied mount point counts as another repository.
+    pub(crate) async fn describe(
+        &self,
+        repository: &Repository,
+        schedule: &BackupSchedule,
+    ) -> Result<ScheduledRepository, AccessError> {
+        let state = ErasureState::read(&self.hosted.replica.view())?;
+        let noted =
+            state.sweeps.member(self.hosted.raft_id().0).and_then(|it| it.repository.clone());
+        let id = match noted {
+            Some(noted) if repository.has_identity(&noted.id).await? => noted.id,
+            // Backups need no right to list. A needless id only makes an entry list more.
+            _ => match repository.find_identity().await {
+                Ok(Some(id)) => id,
+                Ok(None) | Err(_) => repository.add_identity().await?,
+            },
+        };
+        Ok(ScheduledRepository {
+            id,
+            location_sha256: sha256(&[self.location.to_string().as_bytes()]).to_vec(),
+            retention_ms: schedule.retention_ms(state.voters.len()),
+            keeps_versions: repository.keeps_versions(),
+        })
+    }
+
+    /// Gets a repository into the record of the sweeps before the key journal writes to it. Commits
+    /// nothing if a backup has done that. Returns false below the feature level of erasure.
+    pub(super) async fn note(
+        &self,
+        repository: &Repository,
+        schedule: &BackupSchedule,
+    ) -> Result<bool, AccessError> {
+        if !Feature::Erasure.is_in(self.hosted.feature_level()) {
+            return Ok(false);
+        }
+        let described = self.describe(repository, schedule).await?;
+        let raft_id = self.hosted.raft_id().0;
+        let noted = commit_sweeps(self.hosted, |state, now_ms| {
+            if state.sweeps.knows_repository(raft_id, &described) {
+                return None;
+            }
+            state.sweeps.note_repository(raft_id, Some(described.clone()), now_ms);
+            Some(describe_preparation(&described.id, self.label()))
+        });
+        noted.await?;
+        Ok(true)
     }
 
     fn read_requirement(&self) -> Result<(Requirement, Guards), ReadError> {
@@ -208,13 +262,7 @@ impl<'a> RepositoryAccess<'a> {
         };
         self.unrecorded_id = Some(id.clone());
         let location = self.label();
-        let parameters = vec![
-            Step::Prepare.to_parameter(),
-            ("repository", hex::encode(&id)),
-            ("location", location.clone()),
-        ];
-        let action = AuditAction::CreateBackup.name();
-        let event = SystemEvent { action, parameters, ..SystemEvent::default() };
+        let event = describe_preparation(&id, location.clone());
         let repository = Some(JournalRepository { id, location, adopt_until_ms: 0 });
         let record = Backups { repository, ..Backups::default() };
         let writes = [Write::put(public::JOURNAL_REPOSITORY.id, record.encode_to_vec())];
@@ -250,6 +298,13 @@ impl Requirement {
     fn is_settled(&self) -> bool {
         matches!(self, Self::Nothing | Self::Identity(_))
     }
+}
+
+/// The audit entry that introduces a repository.
+fn describe_preparation(id: &[u8], location: String) -> SystemEvent {
+    let parameters =
+        vec![Step::Prepare.to_parameter(), ("repository", hex::encode(id)), ("location", location)];
+    SystemEvent { action: AuditAction::CreateBackup.name(), parameters, ..SystemEvent::default() }
 }
 
 /// The path in the label of a directory. Labels of buckets stay distinct.

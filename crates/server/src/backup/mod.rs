@@ -6,7 +6,7 @@
 //! `access` opens the repository for both jobs, and checks its identity.
 //! `later_history` notices a restored copy of the domain that writes to the same repository.
 
-mod access;
+pub(crate) mod access;
 pub(crate) mod journal;
 pub(crate) mod later_history;
 pub(crate) mod record;

@@ -20,7 +20,8 @@ use conclave_backup::{
     Segment, SharedSegments,
 };
 use conclave_history::JournalTerms;
-use conclave_proto::record::VerifiedBackup;
+use conclave_proto::Feature;
+use conclave_proto::record::{ScheduledRepository, VerifiedBackup};
 use conclave_proto::v1::create_backup_response::Chunk;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -31,6 +32,7 @@ use crate::backup::access::{AccessError, RepositoryAccess};
 use crate::backup::record::{ListUpdate, add_backup, find_data_disk};
 use crate::backup::source::{segment_file, stream_backup};
 use crate::config::BackupSchedule;
+use crate::execute::sweeps::commit_sweeps;
 use crate::execute::system_events::{
     SystemEvent, commit_event_without_retry, record_event, record_or_defer_event,
 };
@@ -45,8 +47,6 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// While the key journal waits for a backup, the pause doubles from [`POLL_INTERVAL`] up to this.
 const JOURNAL_RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
-/// The longest head start of each member over the next member.
-const STAGGER_MAX: Duration = Duration::from_secs(300);
 
 /// Returns at once on a node without `[backup]`.
 pub(crate) async fn run_backup_job(host: DomainHost) {
@@ -60,6 +60,7 @@ pub(crate) async fn run_backup_job(host: DomainHost) {
         newest: None,
         owes_retention: false,
         heals: false,
+        described: None,
     };
     let mut pause = RETRY_AFTER_MIN;
     let mut journal_pause = POLL_INTERVAL;
@@ -99,6 +100,8 @@ struct BackupJob<'a> {
     owes_retention: bool,
     /// Whether the running backup is a healing one.
     heals: bool,
+    /// The repository of the running backup. `None` below the feature level of erasure.
+    described: Option<ScheduledRepository>,
 }
 
 /// The last scheduled backup.
@@ -133,7 +136,6 @@ impl KnownBackup {
 impl BackupJob<'_> {
     fn is_due(&self, newest: Option<&KnownBackup>) -> bool {
         let hosted = &self.host.hosted;
-        let every = self.schedule.every;
         // A backup would fail on the same records, which have their own finding.
         let (Ok(roster), Ok(operator)) = (hosted.roster(), hosted.operator_key()) else {
             return false;
@@ -141,7 +143,7 @@ impl BackupJob<'_> {
         let members = roster.voters();
         let rank = members.iter().position(|member| member.raft_id == hosted.raft_id().0);
         let (Some(rank), Some(now_ms)) = (rank, hosted.replica.now_ms()) else { return false };
-        let wait = every + STAGGER_MAX.min(every / 10) * rank as u32;
+        let wait = self.schedule.due_after(rank);
         let generation = operator.map(|operator| operator.generation.0);
         let is_recent = newest.is_some_and(|newest| {
             newest.age(now_ms, Instant::now()) < wait
@@ -166,6 +168,7 @@ impl BackupJob<'_> {
         let hosted = &self.host.hosted;
         let location = &self.schedule.to;
         let previous = self.newest.take();
+        let _writing = hosted.repository_writes.begin();
         // A backup is rare, and finds a changed CA bundle in this way.
         self.access.close();
         let repository = self.access.open().await?;
@@ -186,6 +189,9 @@ impl BackupJob<'_> {
             }
         }
         let shared = if self.heals { SharedSegments::Trust } else { SharedSegments::Scrub };
+        if Feature::Erasure.is_in(hosted.feature_level()) {
+            self.described = Some(self.access.describe(&repository, self.schedule).await?);
+        }
         let position = hosted.replica.begin_audit_read(0);
         let created = repository.create(&*self, hosted.known_id(), shared).await?;
         drop(position);
@@ -337,7 +343,21 @@ impl BackupSource for BackupJob<'_> {
 
     async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, AccessError>>, AccessError> {
         let begin = event(vec![Step::Begin.to_parameter()]);
-        let revision = record_event(&self.host.hosted, &begin).await?;
+        let hosted = &self.host.hosted;
+        let revision = match &self.described {
+            None => record_event(hosted, &begin).await?,
+            Some(described) => {
+                let noted = commit_sweeps(hosted, |state, now_ms| {
+                    state.sweeps.note_repository(
+                        hosted.raft_id().0,
+                        Some(described.clone()),
+                        now_ms,
+                    );
+                    Some(begin.clone())
+                });
+                noted.await?.expect("the change never declines")
+            }
+        };
         Ok(stream_backup(Arc::clone(&self.host.hosted), revision.log_index.0, self.heals)
             .map(|chunk| Ok(chunk?))
             .boxed())

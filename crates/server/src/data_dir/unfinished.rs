@@ -20,9 +20,11 @@ use crate::data_dir::error::{DataDirError, io_at};
 use crate::data_dir::files::{
     FORMAT, create_private_dir, exists, remove_tree, sync_dir, write_atomically,
 };
-use crate::data_dir::{DataDir, renewed_tls, scan_domains};
+use crate::data_dir::{DELETING, DataDir, renewed_tls, scan_domains};
 
 const UNFINISHED: &str = "recovering";
+/// The beginning of the name under which a promotion keeps the old files.
+const BEFORE_PROMOTION: &str = "before-promotion-";
 const DOMAINS: &str = "domains";
 const ENROLMENT: &str = "enrolment";
 /// The lock file, which also exists in an empty data directory.
@@ -138,8 +140,36 @@ impl DomainDir {
     }
 }
 
+impl DomainDir {
+    /// A file or directory in `data_dir` with records that no sweep rewrites.
+    pub(crate) fn find_old_records(
+        &self,
+        data_dir: &Path,
+    ) -> Result<Option<PathBuf>, DataDirError> {
+        let has_records = |name: &str| {
+            [BEFORE_PROMOTION, UNFINISHED, DELETING, SAVED_KEYS]
+                .iter()
+                .any(|it| name.starts_with(it))
+        };
+        for dir in [data_dir, &self.path] {
+            for entry in std::fs::read_dir(dir).map_err(io_at(dir))? {
+                let entry = entry.map_err(io_at(dir))?;
+                if has_records(&entry.file_name().to_string_lossy()) && !is_empty_dir(&entry.path())
+                {
+                    return Ok(Some(entry.path()));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn is_empty_dir(path: &Path) -> bool {
+    path.read_dir().is_ok_and(|mut entries| entries.next().is_none())
+}
+
 fn old_files_in(data_dir: &Path, raft_id: u64) -> PathBuf {
-    data_dir.join(format!("before-promotion-{raft_id}"))
+    data_dir.join(format!("{BEFORE_PROMOTION}{raft_id}"))
 }
 
 impl UnfinishedRecovery<'_> {

@@ -37,7 +37,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         // The upkeep of the nodes.
         A::UpdateIssuerKeys | A::ConfirmIssuerKeys | A::SaveKeys | A::ReleaseKeys | A::RestoreKey
         | A::RestoreStoredKey | A::UpdateLink | A::RecordCertificateUses | A::PruneCertificates
-        | A::RotateKey | A::DeleteGrantsOfDestroyedKey | A::DeleteStoredKeysOfDestroyedKey
+        | A::RotateKey | A::EraseKey | A::DeleteGrantsOfDestroyedKey | A::DeleteStoredKeysOfDestroyedKey
         | A::SynchronizeMultiRegionKey => Fate::Continues,
         // Logins.
         A::AssumeRoleWithWebIdentity | A::RequestRole | A::EnrollMfa | A::VerifyMfa

@@ -69,6 +69,8 @@ pub(crate) async fn start_restore_drill(
         ("region", region.to_string()),
         ("backup", backup),
     ];
-    procedure.commit_result(guards, Vec::new(), &parameters, &[]).await?;
+    procedure
+        .commit_result(guards, Vec::from_iter(hosted.note_manual_backup()), &parameters, &[])
+        .await?;
     Ok(())
 }

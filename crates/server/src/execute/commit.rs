@@ -113,10 +113,12 @@ pub(crate) async fn commit_decision<T>(
     deadline: Instant,
     mut decide: impl FnMut(u64) -> Result<NextStep<T>, RequestError>,
 ) -> Result<Committed<T>, RequestError> {
-    let place: Option<QuotaGuard> = match sender {
-        Some(sender) => Some(Arc::new(COMMITS.take_turn(sender.holder).await?)),
+    let place = match sender {
+        Some(sender) => Some(COMMITS.take_turn(sender.holder).await?),
         None => None,
     };
+    // The proposer keeps both, also if the caller gives up.
+    let held: QuotaGuard = Arc::new((place, hosted.proposals.begin()));
     let arrival = sender.map_or(Arrival::Alone, |sender| sender.arrival);
     let mut long_turn = None;
     let mut attempts = 0;
@@ -162,7 +164,7 @@ pub(crate) async fn commit_decision<T>(
                 continue;
             }
         };
-        match hosted.replica.propose_holding(body, deadline, place.clone(), arrival).await {
+        match hosted.replica.propose_holding(body, deadline, Some(held.clone()), arrival).await {
             Ok(TxnOutcome::Committed(revision)) => {
                 return Ok(Committed { revision, value, first_response: None });
             }

@@ -35,6 +35,7 @@ use crate::execute::compute_pool::prepare_in_pool;
 use crate::execute::decide::{
     decide_request, is_authorized, may_refuse_credential, replay_first_response,
 };
+use crate::execute::erasure_date::add_erasure_date;
 use crate::execute::follow_up::{follow_up, wait_until_saved};
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
 use crate::execute::refused_credential::refuse_repetition;
@@ -163,6 +164,11 @@ async fn admit_and_commit(
         let began = Instant::now();
         response = Box::pin(follow_up(node, &hosted, &request, age, revision, response)).await?;
         age += began.elapsed();
+    }
+    if let Response::ScheduleKeyDeletion(scheduled) = &mut response
+        && let Some(key) = &mut scheduled.key
+    {
+        Box::pin(add_erasure_date(node, &hosted, key)).await;
     }
     let is_unsaved = is_change
         && !Box::pin(wait_until_saved(node, &hosted, request.action(), age, revision)).await;

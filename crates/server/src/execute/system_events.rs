@@ -61,7 +61,11 @@ impl SystemEvent {
     ///
     /// # Errors
     /// If this node is sealed.
-    fn encrypt(&self, hosted: &HostedDomain, now_ms: u64) -> Result<EncryptedEntry, RequestError> {
+    pub(super) fn encrypt(
+        &self,
+        hosted: &HostedDomain,
+        now_ms: u64,
+    ) -> Result<EncryptedEntry, RequestError> {
         encrypt_entry(hosted, &self.entry_with_account(hosted, now_ms)?)
     }
 

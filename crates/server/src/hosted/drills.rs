@@ -1,8 +1,10 @@
 //! Reads of the public record of drills, as applied on this node.
 
 use conclave_crypto::sha256;
+use conclave_kms::erasure::manual_backup_at;
+use conclave_proto::Feature;
 use conclave_proto::record::{Drill, Drills};
-use conclave_store::{Kind, ReadError, RecordId, View, public};
+use conclave_store::{Kind, ReadError, RecordId, View, Write, public};
 
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
@@ -15,6 +17,13 @@ const MEMBERSHIP_RECORDS: [Kind; 4] =
     [Kind::Members, Kind::Admissions, Kind::ShareEpoch, Kind::ShareCounter];
 
 impl HostedDomain {
+    /// The write that lets later erasures list a copy that a person is about to make. `None` below the
+    /// feature level of erasure, whose entries list every kind of copy.
+    pub(crate) fn note_manual_backup(&self) -> Option<Write> {
+        let has_erasure = Feature::Erasure.is_in(self.feature_level());
+        has_erasure.then(|| manual_backup_at(self.best_time_ms()))
+    }
+
     pub(crate) fn drills(&self) -> Result<Drills, ReadError> {
         Ok(self.public_record(&public::DRILLS)?.unwrap_or_default())
     }

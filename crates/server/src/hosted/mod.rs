@@ -26,12 +26,13 @@ pub(crate) mod status_texts;
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use conclave_audit::index::Index;
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::{Cache, DomainInfo};
 use conclave_proto::v1::SealedCause;
-use conclave_replica::{Readiness, Replica};
+use conclave_replica::{Readiness, Replica, WorkTracker};
 use conclave_seal::exchange::ShareReleaser;
 use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
 use conclave_store::BlobDigest;
@@ -67,6 +68,12 @@ pub(crate) struct HostedDomain {
     pub(crate) replica: Replica,
     pub(crate) auto_seals: AutoSeals,
     pub(crate) cache: Cache,
+    /// The decisions on their way into the Raft log. A sweep waits for the older ones.
+    pub(crate) proposals: WorkTracker,
+    /// Likewise, the running backup and the running save of the key journal.
+    pub(crate) repository_writes: WorkTracker,
+    /// When the members were last asked for their retention, and the longest one in milliseconds.
+    pub(crate) asked_retention: Mutex<Option<(Instant, u64)>>,
     pub(crate) issuers: IssuerTable,
     pub(crate) journal: JournalProgress,
     pub(crate) accounts: AccountTable,
@@ -126,6 +133,9 @@ impl HostedDomain {
             replica,
             auto_seals: AutoSeals::start(config, domain, me, credentials.name()),
             cache: Cache::default(),
+            proposals: WorkTracker::default(),
+            repository_writes: WorkTracker::default(),
+            asked_retention: Mutex::default(),
             issuers: IssuerTable::default(),
             journal: JournalProgress::default(),
             accounts: AccountTable::default(),

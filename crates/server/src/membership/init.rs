@@ -19,6 +19,7 @@ use conclave_audit::action::AuditAction;
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_input::time::now_ms;
 use conclave_kms::Caller;
+use conclave_kms::erasure::unwatched_until;
 use conclave_proto::Feature;
 use conclave_proto::peer::{InitializeRequest, NodeDescription, StoreShareRequest};
 use conclave_proto::record::{self, Member};
@@ -128,6 +129,9 @@ pub(crate) async fn prepare_init(
     };
     let mut domain_init =
         init_domain(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
+    if supported_levels.iter().all(|level| Feature::Erasure.is_in(*level)) {
+        domain_init.writes.push(unwatched_until(0));
+    }
     domain_init.writes.extend(feature_level::initial_write(supported_levels));
     domain_init.writes.extend(placement.as_ref().map(Placement::to_write));
     let response = InitShares {

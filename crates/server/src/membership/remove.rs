@@ -121,6 +121,7 @@ impl AdminProcedure<'_> {
         // its approvals.
         let is_replacement = self.action == AdminAction::AddNodes;
         let since_ms = if is_replacement { 0 } else { self.change_time_ms() };
+        next.note_departure(self.change_time_ms());
         let Some(leaving) = next.remove_voter(name, since_ms) else {
             let was_admitted = self.revoke_admission(name, &mut revoked).await?;
             // An earlier removal may have stopped half-way.
@@ -256,6 +257,7 @@ impl AdminProcedure<'_> {
             let known_epoch = epochs.newest().number.0;
             members.add_former(member, self.change_time_ms(), known_epoch);
         }
+        members.note_departure(self.change_time_ms());
         // The node may know the domain key too.
         let epochs = ShareEpochs { domain_key_due: true, ..epochs };
         let (members_id, epochs_id) =

@@ -1,5 +1,7 @@
 //! Keeps the catalog of keys up to date, so that the first search after a start or after many
 //! changes is as fast as any other. A use of a key writes no record, and so causes no work here.
+//!
+//! The loop also drops the changed keys from the cache, which has their material in plaintext.
 
 use std::time::Duration;
 
@@ -18,7 +20,13 @@ pub(super) async fn keep_key_catalog(DomainHost { hosted, .. }: DomainHost) {
     let mut written = WrittenKeys::default();
     loop {
         if written.records.is_empty() {
-            written = hosted.replica.view().take_written_keys();
+            let view = hosted.replica.view();
+            let losses = written.losses;
+            written = view.take_written_keys();
+            match written.losses == losses {
+                true => hosted.cache.drop_outdated(&view, written.records.iter().copied()),
+                false => hosted.cache.drop_outdated(&view, hosted.cache.ids()),
+            }
         }
         // The lookup fails only on a sealed node, which has no catalog.
         let has_more = look_up(&hosted, |ctx| {

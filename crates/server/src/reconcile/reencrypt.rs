@@ -20,10 +20,10 @@
 //! Requests have priority: after each step, the leader pauses for several times the duration of the
 //! step. A request for a freshly re-encrypted record may conflict once, and then runs again.
 //!
-//! After a key is retired, each node takes a snapshot and purges the older log, so no live state
-//! contains the key. A node that restarts in between may keep the wrapped key until the next
-//! regular snapshot and purge.
+//! After a key is retired, each node sweeps its files, so that none contains the key. A node that
+//! restarts in between may keep the wrapped key until its next sweep, or until its log has moved on.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,6 @@ use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::reencryption::{NoStaleRecords, RecordScan, ScanPage, StaleRecord};
 use conclave_seal::keyring::rotation::{DomainKeyEpochs, DomainKeyError};
-use conclave_store::View;
 use tracing::{debug, error, info};
 
 use crate::admin::domain_key::{domain_key_due, domain_key_resource, rotate_domain_key};
@@ -49,19 +48,15 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A step counts pages for this long, because a single page takes far less than [`PAUSE_MIN`].
 const COUNTING_STEP: Duration = Duration::from_millis(1);
-/// How often a snapshot is requested. Without a new snapshot, a retired key stays on this disk in
-/// wrapped form.
-const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Reencryption {
     host: DomainHost,
     phase: ReencryptionPhase,
-    retired: RetiredKeyCleanup,
 }
 
 impl Reencryption {
     pub(super) fn new(host: DomainHost) -> Self {
-        Self { host, phase: ReencryptionPhase::Idle, retired: RetiredKeyCleanup::default() }
+        Self { host, phase: ReencryptionPhase::Idle }
     }
 }
 
@@ -71,7 +66,7 @@ impl Job for Reencryption {
 
     async fn run_round(&mut self) -> Result<Duration, JobFailure> {
         let began = Instant::now();
-        Ok(match step(&self.host.hosted, &mut self.phase, &mut self.retired).await? {
+        Ok(match step(&self.host.hosted, &mut self.phase).await? {
             NextDelay::Proportional => (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX),
             NextDelay::Idle => IDLE_INTERVAL,
         })
@@ -94,11 +89,9 @@ enum NextDelay {
 async fn step(
     hosted: &Arc<HostedDomain>,
     phase: &mut ReencryptionPhase,
-    retired: &mut RetiredKeyCleanup,
 ) -> Result<NextDelay, RequestError> {
     let epochs = DomainKeyEpochs::read(&hosted.replica.view()).map_err(reencryption_failed)?;
     let Some(epochs) = epochs else { return Ok(NextDelay::Idle) };
-    retired.advance(hosted, &epochs).await;
 
     let status = hosted.replica.status();
     let is_open_leader = hosted.is_open() && status.leader == Some(status.raft_id);
@@ -245,39 +238,37 @@ fn reencryption_failed(error: impl std::fmt::Display) -> RequestError {
     internal("cannot re-encrypt records; see the log")
 }
 
-/// Cleans the disk of this node after a key is retired. Sealed nodes can do this too.
-#[derive(Default)]
-struct RetiredKeyCleanup {
-    known: Option<DomainKeyEpochs>,
-    /// The log index from which the state no longer contains the wrapped key.
-    gone_at: Option<u64>,
-    snapshot_requested: Option<Instant>,
+/// Cleans the disk of this node after a key is retired.
+pub(super) struct RetiredKeyCleanup {
+    hosted: Arc<HostedDomain>,
+    /// The epochs that this node's files may contain.
+    on_disk: BTreeSet<u32>,
 }
 
 impl RetiredKeyCleanup {
-    async fn advance(&mut self, hosted: &HostedDomain, epochs: &DomainKeyEpochs) {
-        let before = self.known.replace(epochs.clone());
-        let mut missing = before.map(|before| before.older).unwrap_or_default();
-        missing.retain(|epoch| *epoch != epochs.current && !epochs.older.contains(epoch));
-        if !missing.is_empty() {
-            info!(retired = ?missing, "domain keys retired: the wrapped keys are deleted from the state");
-            self.gone_at = Some(hosted.replica.view().applied().0);
-            self.snapshot_requested = None;
-        }
-        let Some(gone_at) = self.gone_at else { return };
-        let status = hosted.replica.status();
-        if status.purged_index >= Some(gone_at) {
+    pub(super) fn new(hosted: Arc<HostedDomain>) -> Self {
+        Self { hosted, on_disk: BTreeSet::new() }
+    }
+}
+
+impl Job for RetiredKeyCleanup {
+    const NAME: &'static str = "retired keys";
+    const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+    async fn run_round(&mut self) -> Result<Duration, JobFailure> {
+        let epochs = DomainKeyEpochs::read(&self.hosted.replica.view());
+        let Some(epochs) = epochs.map_err(reencryption_failed)? else { return Ok(IDLE_INTERVAL) };
+        let in_use = BTreeSet::from_iter(epochs.older.into_iter().chain([epochs.current]));
+        self.on_disk.extend(&in_use);
+        let retired: Vec<u32> = self.on_disk.difference(&in_use).copied().collect();
+        if !retired.is_empty() && self.hosted.is_open() {
+            info!(?retired, "domain keys retired: the wrapped keys are deleted from the state");
+            let swept = self.hosted.replica.sweep_files().await;
+            swept
+                .map_err(|error| unavailable(format!("cannot sweep this node's files: {error}")))?;
             info!("the retired domain keys are in neither snapshot nor log of this node");
-            self.gone_at = None;
-        } else if self
-            .snapshot_requested
-            .is_none_or(|requested_at| requested_at.elapsed() >= SNAPSHOT_RETRY_INTERVAL)
-        {
-            self.snapshot_requested = Some(Instant::now());
-            // A later round repeats a failed snapshot or purge.
-            let _ = hosted.replica.trigger_snapshot().await;
-        } else if status.snapshot_index >= Some(gone_at) {
-            let _ = hosted.replica.purge_log(gone_at).await;
+            self.on_disk = in_use;
         }
+        Ok(IDLE_INTERVAL)
     }
 }

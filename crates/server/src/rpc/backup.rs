@@ -72,6 +72,7 @@ impl BackupApi {
         &self,
         caller: Caller,
         parameters: &[(&'static str, String)],
+        copies_keys: bool,
     ) -> Result<BackupRead, RequestError> {
         let hosted = self.0.require_quorum()?;
         hosted.require_complete_history()?;
@@ -79,7 +80,8 @@ impl BackupApi {
         let turn = STREAMS.take_turn(hosted.accounts.holder_of(&caller)).await?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
         // The result of a backup follows with the call `Record`.
-        let revision = procedure.commit_result(Guards::new(), Vec::new(), parameters, &[]).await?;
+        let writes = Vec::from_iter(hosted.note_manual_backup().filter(|_| copies_keys));
+        let revision = procedure.commit_result(Guards::new(), writes, parameters, &[]).await?;
         drop(procedure);
         let log_index = revision.log_index.0;
         let applied = hosted.replica.wait_applied(log_index, Instant::now() + COMMIT_TIMEOUT);
@@ -99,7 +101,7 @@ impl Backup for BackupApi {
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Self::CreateStream>, Status> {
         let BackupRead { hosted, log_index, turn } =
-            self.authorize_read(caller(&request)?, &[Step::Begin.to_parameter()]).await?;
+            self.authorize_read(caller(&request)?, &[Step::Begin.to_parameter()], true).await?;
         let position = LingeringPosition::new(&hosted, 0);
         let responses = stream_backup(hosted, log_index, false).map(move |chunk| {
             let _held = (&turn, &position);
@@ -115,7 +117,7 @@ impl Backup for BackupApi {
         let ReadSegmentRequest { number, end } = *request.get_ref();
         let parameters = [Step::Read.to_parameter(), ("segment", number.to_string())];
         let BackupRead { hosted, turn, .. } =
-            self.authorize_read(caller(&request)?, &parameters).await?;
+            self.authorize_read(caller(&request)?, &parameters, false).await?;
         let position = LingeringPosition::new(&hosted, end.saturating_sub(1));
         let file = segment_file(&hosted, number, end).await?;
         let chunks: Vec<_> = file.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();

@@ -94,6 +94,15 @@ def check_changes(dev: Session) -> None:
     change_key(dev, dev.call, "by-console")
     ok("each change of a key takes effect")
     check_failures(dev)
+    check_erasure_date(dev)
+
+
+def check_erasure_date(dev: Session) -> None:
+    key = dev.call("keys/create")["id"]
+    dates = dev.call("keys/change", key=key, change="delete", days=7, confirm=f"delete {key[:8]}")
+    assert dates["erased_by_ms"] > dates["deletion_ms"] == dev.call("keys/show", key=key)["deletion_ms"], dates
+    assert dev.attempt("keys/tombstone", key=key)["error"]["name"] == "NotFoundException"
+    ok("a scheduled deletion has the date of its erasure, and no tombstone yet")
 
 
 def check_changes_by_command(dev: Session) -> None:

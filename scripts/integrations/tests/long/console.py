@@ -10,6 +10,7 @@ from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, run
 from integrations.tests.console import browser
 from integrations.tests.console.actions import OTHER_ACCOUNT
+from integrations.tests.console.erasure import check_destroyed_key
 from integrations.tests.console.key_pages import BACKUPS, check_key_pages
 from integrations.tests.console.session import Session, start_console
 
@@ -42,6 +43,7 @@ def main():
         stay_open(tab, key)
         check_key_pages(open_tab(start_console()), "billing", amy)
         count_stored_keys(open_tab(start_console()), cluster)
+        check_destroyed_key(open_tab(start_console()))
         tab.press("Sign out")
         tab.see("Your session has ended")
         assert "payments" not in tab.text()
@@ -81,6 +83,7 @@ def manage_key(tab, app):
     tab.fill("Waiting period in days", "7")
     tab.confirm()
     tab.see("will be destroyed")
+    tab.see("It will be erased from the nodes' files and the backups by")
     assert conclave("key describe payments")["state"] == "PendingDeletion"
     tab.press("Cancel deletion")
     tab.page.get_by_role("dialog").get_by_role("button", name="Cancel deletion").click()

@@ -164,6 +164,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::RotateKey
         | A::DeleteExpiredKeyMaterial
         | A::DestroyKey
+        | A::EraseKey
         | A::DeleteGrantsOfDestroyedKey
         | A::DeleteStoredKey
         | A::DeleteStoredKeysOfDestroyedKey

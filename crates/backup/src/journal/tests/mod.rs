@@ -2,6 +2,7 @@
 
 mod chain;
 mod classes;
+mod survey;
 
 use std::fs;
 use std::num::NonZero;

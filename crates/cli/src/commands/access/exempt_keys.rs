@@ -25,15 +25,20 @@ pub(super) async fn report_exempt_keys(
     let client = app.client_without_request_id()?;
     let listed = app.wait("counting the keys", list_violations(&client, &rules)).await;
     let count = except(Exception::AccessDenied.name(), listed)?.map(|keys| keys.len());
-    app.print_warning(&match count {
-        Some(count) => format!(
+    if let Some(count) = count {
+        app.print_warning(&format!(
             "Keys with the tag {exception}, in all accounts: {count}. The exception lets a key \
              administrator delete such keys while they are in use."
-        ),
-        None => format!(
-            "warning: counting the keys with the tag {exception} needs \
-             conclave:ListResidencyViolations; see `conclave key list --tag {exception}`"
-        ),
-    });
+        ));
+    }
     Ok(count)
+}
+
+/// The warning for a caller who may set the exception, but may not count its keys.
+pub(super) fn uncounted_warning(exception: &ProtectionException) -> String {
+    format!(
+        "warning: counting the keys with the tag {exception} needs \
+         conclave:ListResidencyViolations; see `conclave key list --tag {exception}`, which matches \
+         the case of the tag's name exactly, whereas the exception ignores it"
+    )
 }

@@ -14,7 +14,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::exempt_keys::report_exempt_keys;
+use super::exempt_keys::{report_exempt_keys, uncounted_warning};
 use crate::{
     app::App,
     commands::operator::approvals::{ApprovalArgs, give_role},
@@ -134,13 +134,20 @@ pub(crate) async fn run(app: &App, command: AccessCommand) -> Result<(), CliErro
                 require_feature(app, Feature::ExpiringAccessKeys).await?;
             }
             let mut matching_keys = None;
+            let mut warning = None;
             if let Some(exception) = &args.deletion_protection_except {
                 require_feature(app, Feature::ProtectionExceptions).await?;
                 matching_keys = report_exempt_keys(app, exception).await?;
+                warning = matching_keys.is_none().then(|| uncounted_warning(exception));
             }
             let mut settings = load_settings(&app.client_without_request_id()?).await?;
             args.change(&mut settings);
-            put_with_count(app, settings, matching_keys).await
+            put_with_count(app, settings, matching_keys).await?;
+            // The warning comes last, so that a caller who is refused sees only the refusal.
+            if let Some(warning) = warning {
+                app.print_warning(&warning);
+            }
+            Ok(())
         }
         AccessCommand::Request(args) => request_role(app, &client, args).await,
         AccessCommand::End { role, principal } => {

@@ -40,7 +40,7 @@ pub(crate) enum AuditCommand {
     Verify(verify::VerifyArgs),
     /// Write a proof that one entry is in the log, without revealing other entries.
     Receipt(receipt::ReceiptArgs),
-    /// Verify a receipt offline.
+    /// Verify a receipt offline. For the erasure of a key, also print its scope.
     VerifyReceipt {
         /// The receipt.
         #[arg(long = "in", value_name = "FILE")]

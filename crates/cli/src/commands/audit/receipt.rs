@@ -4,14 +4,18 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_analysis::erasure::{ErasureProof, describe_outside};
 use conclave_audit::{
     Head, Utc,
+    action::AuditAction,
+    erasure::SCOPE,
     export::{DecryptedEntry, Line},
     receipt::{MAX_RECEIPT, Receipt},
 };
 use conclave_input::{InputError, Limit, read_text};
 use conclave_inspect::audit::{AuditSource, ReceiptBuilder, fetch_receipt, find_request};
-use serde_json::json;
+use conclave_proto::audit::Entry;
+use serde_json::{Value, json};
 
 use super::{
     history::{HistoryReader, unproven},
@@ -21,7 +25,7 @@ use crate::{
     app::App,
     error::CliError,
     files::{SECRET, write_output},
-    output::{lines, or_dash},
+    output::{line_list, lines, or_dash},
 };
 
 /// The error for a request id with several entries names this many.
@@ -169,6 +173,7 @@ fn show(app: &App, bytes: &[u8]) -> Result<(), CliError> {
         "resources": entry.resources,
         "outcome": outcome(entry),
         "request_id": entry.request_id,
+        "erasure": erasure_json(entry),
         "expect": format!("{}:{}", checkpoint.size, hex::encode(checkpoint.root)),
     });
     app.show(&json, |out| {
@@ -181,6 +186,86 @@ fn show(app: &App, bytes: &[u8]) -> Result<(), CliError> {
             ("request id", or_dash(&entry.request_id)),
         ]);
         let (origin, size) = (&checkpoint.origin, checkpoint.size);
-        writeln!(out, "{text}Proven: entry {index} of {origin}, signed at {size} entries.")
+        writeln!(out, "{text}Proven: entry {index} of {origin}, signed at {size} entries.")?;
+        write!(out, "{}", describe_erasure(entry, data.time_ms))
     })
+}
+
+/// Null unless the entry proves an erasure.
+fn erasure_json(entry: &Entry) -> Value {
+    let Some(proof) = ErasureProof::of(entry) else { return Value::Null };
+    json!({
+        "members": proof.members,
+        "outside": proof.outside,
+        "scope": SCOPE,
+        "destroyed_ms": proof.destroyed_ms,
+    })
+}
+
+/// What an entry `EraseKey` from `time_ms` proves. Empty for any other action.
+fn describe_erasure(entry: &Entry, time_ms: u64) -> String {
+    if AuditAction::of(entry) != Some(AuditAction::EraseKey) {
+        return String::new();
+    }
+    let Some(proof) = ErasureProof::of(entry) else {
+        return "\nThis entry records only an attempt, and proves no erasure.\n".to_owned();
+    };
+    let mut fields = vec![
+        ("erased key", proof.key.to_owned()),
+        ("destroyed", Utc(proof.destroyed_ms).to_string()),
+        ("erased", Utc(time_ms).to_string()),
+        ("members", proof.members.join(", ")),
+        ("scope", SCOPE.to_owned()),
+    ];
+    fields.extend(describe_outside(&proof.outside).into_iter().map(|phrase| ("outside", phrase)));
+    format!(
+        "\n{}The entry speaks only of its own time. The key can come back later, from a copy outside the cluster.\n",
+        line_list(&fields)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_audit::erasure::{DESTROYED_MS, MEMBERS, OUTSIDE, Outside};
+    use conclave_proto::audit::{Outcome, Pair};
+
+    use super::*;
+
+    fn erasure(outcome: Outcome) -> Entry {
+        let parameters = [(DESTROYED_MS, "7"), (MEMBERS, "n1,n2"), (OUTSIDE, "imported,tape")]
+            .map(|(name, value)| Pair { name: name.to_owned(), value: value.to_owned() });
+        Entry {
+            principal: "node/n1".to_owned(),
+            action: AuditAction::EraseKey.name().to_owned(),
+            resources: vec!["arn:key/1".to_owned()],
+            parameters: parameters.into(),
+            outcome: outcome.into(),
+            ..Entry::default()
+        }
+    }
+
+    #[test]
+    fn the_receipt_of_an_erasure_states_its_scope() {
+        let entry = erasure(Outcome::Success);
+        let text = describe_erasure(&entry, 951_782_400_000);
+        let imported = Outside::Imported.describe();
+        for part in ["arn:key/1", "2000-02-29", "n1, n2", SCOPE, imported, "(tape)", "own time"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        let expected = json!({
+            "members": ["n1", "n2"], "outside": ["imported", "tape"], "scope": SCOPE, "destroyed_ms": 7,
+        });
+        assert_eq!(erasure_json(&entry), expected);
+    }
+
+    #[test]
+    fn the_receipt_of_a_failed_erasure_says_that_it_proves_none() {
+        for outcome in [Outcome::Refused, Outcome::Denied] {
+            let entry = erasure(outcome);
+            let text = describe_erasure(&entry, 1);
+            assert!(text.contains("proves no erasure") && !text.contains(SCOPE), "{text}");
+            assert_eq!(erasure_json(&entry), Value::Null);
+        }
+        assert_eq!(describe_erasure(&Entry::default(), 1), "");
+    }
 }

@@ -50,6 +50,7 @@ pub(crate) struct ImportKeysArgs {
     #[arg(long = "key", value_name = "KEY_ID", value_parser = parse_key_id)]
     keys: Vec<NamedKey>,
     /// Add only the keys of the account with this name or number, and revive its destroyed keys.
+    /// An erased key comes back only with --key.
     #[arg(long, value_name = "ACCOUNT", conflicts_with = "keys")]
     account: Option<String>,
     /// List the keys that would be added, and stop.

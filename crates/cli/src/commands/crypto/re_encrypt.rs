@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
+use conclave_proto::RefusalCause;
 use conclave_proto::v1::ReEncryptRequest;
 use serde_json::json;
 
@@ -83,11 +84,19 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
     }
     check_size(&ciphertext)?;
     let mut request = ReEncryptRequest { ciphertext_blob: ciphertext, ..template };
-    if request.destination_key_id.is_empty() {
+    let keeps_key = request.destination_key_id.is_empty();
+    if keeps_key {
         request.destination_key_id = own_key_of(&request.ciphertext_blob)
             .map_err(|problem| CliError::NotDone(problem.to_owned()))?;
     }
-    let reply = app.wait("re-encrypting", client.re_encrypt(request)).await?;
+    let reply = match app.wait("re-encrypting", client.re_encrypt(request)).await {
+        Err(refusal) if keeps_key && matches!(refusal.cause(), Some(RefusalCause::UnknownKey)) => {
+            let hint = "Without --to, the new key is looked up in your own account. If another \
+                        account shares the key with you, pass `--to ARN`.";
+            return Err(CliError::Hinted(Box::new(CliError::Client(refusal)), hint));
+        }
+        result => result?,
+    };
     let ciphertext = &reply.value.ciphertext_blob;
     let mut json =
         json!({ "key_id": reply.value.key_id, "source_key_id": reply.value.source_key_id });

@@ -319,7 +319,7 @@ impl Job<'_> {
                 "{skipped} ciphertexts, from line {line} on, are unchanged in the output, because the cluster stopped serving: {reason}. Repeating the command is safe"
             ))),
             None if failed > 0 => Err(CliError::NotDone(format!(
-                "the output has the {failed} failed lines unchanged; keep their old key until they are re-encrypted too"
+                "the output has the {failed} failed lines unchanged; unless their old key is already destroyed, keep it until they are re-encrypted too"
             ))),
             None => Ok(()),
         }

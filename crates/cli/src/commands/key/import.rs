@@ -20,7 +20,6 @@ use conclave_proto::{Exception, RefusalCause};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::show::BACKUPS_NOTE;
 use crate::{
     app::App,
     error::CliError,
@@ -143,7 +142,9 @@ pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), Cl
         key_material_id: args.material.unwrap_or_default(),
     };
     let reply = app.wait("deleting", client.delete_imported_key_material(request)).await?;
-    let notes = [BACKUPS_NOTE.to_owned()];
+    // Deleted material has no tombstone, so no erasure follows.
+    let note = "the nodes' files, earlier backups and objects of the key journal keep the material until they are deleted";
+    let notes = [note.to_owned()];
     show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)), None, &notes)
 }
 

@@ -14,6 +14,7 @@ mod rotation;
 mod search;
 mod show;
 mod signing;
+mod tombstone;
 
 use clap::Subcommand;
 use conclave_proto::v1::{
@@ -25,7 +26,7 @@ use self::import::{DeleteMaterialArgs, ImportArgs};
 use self::policy::KeyPolicyCommand;
 
 use self::rotation::RotationCommand;
-use self::show::{describe, show_change, show_metadata, show_tombstone};
+use self::show::{describe, show_change, show_deletion, show_metadata};
 use self::signing::{MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
 use crate::time::{DAY, count_of};
 use crate::{app::App, commands::answers, error::CliError, key_arg::KeyArg, values::Pair};
@@ -71,6 +72,9 @@ pub(crate) enum KeyCommand {
     /// Delete imported material. The key is unusable until the same material is imported again.
     DeleteMaterial(DeleteMaterialArgs),
     /// Schedule the deletion of a key. The key is unusable during the waiting period.
+    ///
+    /// The key is then destroyed, but the nodes' files and the backups keep copies until its
+    /// erasure. The output has both dates.
     ScheduleDeletion {
         #[command(flatten)]
         key: KeyArg,
@@ -80,7 +84,11 @@ pub(crate) enum KeyCommand {
     },
     /// Cancel a scheduled deletion. The key stays disabled.
     CancelDeletion(KeyArg),
-    /// Show the record of a destroyed key. Needs the id or ARN.
+    /// Show when a key was destroyed, and how far its erasure has come. Needs the id or ARN.
+    ///
+    /// Until the erasure, the nodes' files and the backups may hold the key. Afterwards, the output
+    /// has the command for a receipt.
+    #[command(mut_args(tombstone::describe_key_argument))]
     Tombstone(KeyArg),
     /// Manage automatic rotation, and list key versions.
     #[command(subcommand)]
@@ -183,7 +191,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
                 pending_window_in_days: Some(days),
             });
             let reply = app.wait("scheduling", call).await?.map(|response| response.key);
-            show_change(app, &reply)?;
+            show_deletion(app, &reply)?;
             if let Some(parent) = &reply.value {
                 super::stored_key::warn_of_deletion(app, parent).await;
             }
@@ -198,7 +206,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
         KeyCommand::Tombstone(key) => {
             let key_id = key.resolve(app, &client).await?;
             let call = client.get_key_tombstone(GetKeyTombstoneRequest { key_id });
-            show_tombstone(app, &app.wait("waiting for the cluster", call).await?)
+            tombstone::show(app, &app.wait("waiting for the cluster", call).await?)
         }
         KeyCommand::Rotation(command) => rotation::run(app, command).await,
         KeyCommand::PublicKey(args) => signing::public_key(app, args).await,

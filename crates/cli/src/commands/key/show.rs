@@ -1,21 +1,18 @@
-//! Prints a key, a change of a key, and a tombstone.
+//! Prints a key, and a change of a key.
 
 use conclave_analysis::Copies;
 use conclave_analysis::inventory::has_imported_material;
 use conclave_client::{Client, Reply};
-use conclave_proto::v1::{DescribeKeyRequest, GetKeyTombstoneResponse, KeyChange, KeyMetadata};
+use conclave_proto::v1::{DescribeKeyRequest, KeyChange, KeyMetadata};
 use serde_json::{Value, json};
 
+use super::tombstone::NO_ERASURE_DATE;
 use crate::{
     app::App,
     error::CliError,
-    output::{lines, or_dash, printable, with_meta},
+    output::{line_list, lines, or_dash, printable, with_meta},
     time::utc,
 };
-
-/// The cluster cannot know who has copies of its backup repository.
-pub(super) const BACKUPS_NOTE: &str =
-    "earlier backups and objects of the key journal keep the material until they are deleted";
 
 /// The next step for whatever waits for the key journal.
 pub(super) const JOURNAL_HINT: &str = "see `conclave backup journal status`";
@@ -108,36 +105,6 @@ fn explain_state(state: &str) -> Option<String> {
         .then(|| format!("the key is unusable until the key journal has saved it; {JOURNAL_HINT}"))
 }
 
-/// Prints the *tombstone*, the record that remains of a destroyed key. Old logs and snapshots may
-/// hold copies of the key, encrypted under a numbered *domain key*. Retiring the domain key removes
-/// the domain key from the cluster.
-pub(super) fn show_tombstone(
-    app: &App,
-    reply: &Reply<GetKeyTombstoneResponse>,
-) -> Result<(), CliError> {
-    let response = &reply.value;
-    let json = json!({
-        "arn": response.key_id,
-        "destroyed_ms": response.destroyed_date_ms,
-        "domain_key": response.domain_key,
-        "domain_key_retired": response.domain_key_retired,
-    });
-    app.show(&with_meta(json, reply), |out| {
-        let copies = if response.domain_key_retired {
-            "cannot be decrypted any more: the domain key is retired".to_owned()
-        } else {
-            format!("can be decrypted while domain key {} or older exists", response.domain_key)
-        };
-        let text = lines([
-            ("arn", response.key_id.clone()),
-            ("destroyed", utc(response.destroyed_date_ms)),
-            ("copies", copies),
-            ("note", BACKUPS_NOTE.to_owned()),
-        ]);
-        write!(out, "{text}")
-    })
-}
-
 pub(super) fn show_change(app: &App, reply: &Reply<Option<KeyChange>>) -> Result<(), CliError> {
     show_change_with(app, reply, json!({}), None)
 }
@@ -146,7 +113,24 @@ pub(super) fn show_change(app: &App, reply: &Reply<Option<KeyChange>>) -> Result
 pub(super) fn show_change_with(
     app: &App,
     reply: &Reply<Option<KeyChange>>,
+    json: Value,
+    note: Option<&str>,
+) -> Result<(), CliError> {
+    print_change(app, reply, json, None, note)
+}
+
+/// Prints a scheduled deletion, with the date of the key's erasure.
+pub(super) fn show_deletion(app: &App, reply: &Reply<Option<KeyChange>>) -> Result<(), CliError> {
+    let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
+    let json = json!({ "erased_by_ms": key.erased_by_date_ms });
+    print_change(app, reply, json, Some(erasure_text(key)), None)
+}
+
+fn print_change(
+    app: &App,
+    reply: &Reply<Option<KeyChange>>,
     mut json: Value,
+    erased_by: Option<String>,
     note: Option<&str>,
 ) -> Result<(), CliError> {
     let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
@@ -157,17 +141,26 @@ pub(super) fn show_change_with(
     json["state"] = json!(key.key_state);
     json["deletion_ms"] = json!(key.deletion_date_ms.unwrap_or_default());
     json["versions"] = json!(key.versions);
-    app.show(&with_meta(json, reply), |out| {
-        let text = lines([
-            ("key id", key.key_id.clone()),
-            ("arn", key.arn.clone()),
-            ("state", key.key_state.clone()),
-            ("deletion", deletion_text(&key.key_state, key.deletion_date_ms)),
-            ("versions", key.versions.to_string()),
-        ]);
-        write!(out, "{text}")?;
-        note.map_or(Ok(()), |note| writeln!(out, "{:<9} {}", "note:", printable(note)))
-    })
+    let mut fields = vec![
+        ("key id", key.key_id.clone()),
+        ("arn", key.arn.clone()),
+        ("state", key.key_state.clone()),
+        ("deletion", deletion_text(&key.key_state, key.deletion_date_ms)),
+    ];
+    fields.extend(erased_by.map(|text| ("erased by", text)));
+    fields.push(("versions", key.versions.to_string()));
+    fields.extend(note.map(|text| ("note", text.to_owned())));
+    app.show(&with_meta(json, reply), |out| write!(out, "{}", line_list(&fields)))
+}
+
+fn erasure_text(key: &KeyChange) -> String {
+    match (key.erased_by_date_ms, key.deletion_date_ms) {
+        (Some(date_ms), _) => utc(date_ms),
+        (None, Some(_)) => NO_ERASURE_DATE.to_owned(),
+        (None, None) => {
+            "no date yet; `conclave key tombstone` shows it after the destruction".to_owned()
+        }
+    }
 }
 
 fn deletion_text(state: &str, deletion_ms: Option<u64>) -> String {
@@ -176,5 +169,20 @@ fn deletion_text(state: &str, deletion_ms: Option<u64>) -> String {
             "the waiting period begins when the last replica is destroyed".to_owned()
         }
         _ => utc(deletion_ms.unwrap_or_default()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_has_the_date_of_its_erasure_or_says_why_not() {
+        let text = |deletion_date_ms, erased_by_date_ms| {
+            erasure_text(&KeyChange { deletion_date_ms, erased_by_date_ms, ..KeyChange::default() })
+        };
+        assert_eq!(text(Some(1), Some(951_782_400_000)), "2000-02-29T00:00:00Z");
+        assert_eq!(text(Some(1), None), NO_ERASURE_DATE);
+        assert!(text(None, None).starts_with("no date yet"));
     }
 }

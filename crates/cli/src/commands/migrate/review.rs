@@ -123,7 +123,7 @@ fn notices(old: &UnlockedDisk, review: &Review, exports_audit: bool) -> Vec<Stri
     );
     add(
         review.tombstones > 0,
-        "Tombstones report their domain key as 0 and retired. That is true only after you destroy the old disks or the old shares.",
+        "The old disks may still hold the destroyed keys. The erasure of a key covers only the files of the new cluster.",
     );
     add(
         true,

@@ -105,6 +105,9 @@ pub(crate) enum OperatorCommand {
     /// Afterwards, create new node shares with `conclave operator rotate-root`.
     Recover(RecoverArgs),
     /// Rotate the domain key. Records are re-encrypted in the background.
+    ///
+    /// This erases no destroyed key, because old files have their own copy of the old domain key.
+    /// `conclave key tombstone` shows the erasure of a key.
     RotateDomainKey,
     /// Show the state of the node at the first endpoint.
     Status,
@@ -238,7 +241,7 @@ async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
         writeln!(out, "Domain key {epoch} is in use.")?;
         writeln!(
             out,
-            "The cluster now re-encrypts the stored keys, and then deletes the old domain key."
+            "The cluster now re-encrypts the stored keys, and then retires the old domain key. Older files and backups keep their copy of it."
         )?;
         writeln!(out, "`conclave status` shows the progress.")
     })

@@ -1,6 +1,6 @@
 //! The statement of what the key journal brings back in a restore, a recovery, a promotion or an import.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_analysis::change_list::{ChangeList, needs_review};
 use conclave_backup::JournalFault;
@@ -59,7 +59,27 @@ pub(crate) fn describe_import(journal: &JournalSummary) -> String {
     }
     describe_salvage(&mut lines, journal);
     describe_faults(&mut lines, journal);
+    describe_erased(&mut lines, journal);
     join(&lines)
+}
+
+fn describe_erased(lines: &mut Vec<String>, journal: &JournalSummary) {
+    let name_keys = |keys: &BTreeMap<String, u64>| {
+        Vec::from_iter(keys.iter().map(|(id, time_ms)| format!("{id}  erased {}", utc(*time_ms))))
+    };
+    if !journal.erased_left_out.is_empty() {
+        lines.push("These keys of the account were erased, and stay out. To revive one, name it with --key instead of --account:".into());
+        add_list(lines, name_keys(&journal.erased_left_out));
+    }
+    if !journal.erased_revived.is_empty() {
+        lines.push("WARNING: These keys were erased, and somebody may rely on a receipt for that. Their revival undoes the erasure, and the audit log says so:".into());
+        // The confirmation covers each of them, so the list is never cut.
+        lines.extend(name_keys(&journal.erased_revived).iter().map(|key| format!("  {key}")));
+    }
+}
+
+fn erased_json(keys: &BTreeMap<String, u64>) -> Value {
+    keys.iter().map(|(id, time_ms)| json!({ "key_id": id, "erased_ms": time_ms })).collect()
 }
 
 fn describe(journal: &JournalSummary) -> String {
@@ -355,6 +375,8 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "stored_keys": stored_keys,
         "missing_accounts": journal.missing_accounts,
         "destroyed": journal.destroyed,
+        "erased_left_out": erased_json(&journal.erased_left_out),
+        "erased_revived": erased_json(&journal.erased_revived),
         "withheld": journal.withheld,
         "not_found": journal.not_found,
         "from_other_history": journal.from_other_history,
@@ -376,6 +398,21 @@ mod tests {
     use conclave_kms::stored_keys::StoredKeyId;
 
     use super::*;
+
+    #[test]
+    fn an_import_names_every_erased_key_that_comes_back_and_the_way_to_the_others() {
+        let time_ms = 951_782_400_000;
+        let journal = JournalSummary {
+            erased_left_out: [("out".to_owned(), time_ms)].into(),
+            erased_revived: (0..=SHOWN_MAX).map(|it| (format!("back-{it}"), time_ms)).collect(),
+            ..JournalSummary::default()
+        };
+        let text = describe_import(&journal);
+        assert!(text.contains("instead of --account:\n  out  erased 2000-02-29T"), "{text}");
+        assert_eq!(text.matches("  back-").count(), SHOWN_MAX + 1, "{text}");
+        let expected = json!([{ "key_id": "out", "erased_ms": time_ms }]);
+        assert_eq!(to_json(&journal)["erased_left_out"], expected);
+    }
 
     #[test]
     fn the_statement_counts_keys_and_versions_and_names_each_loss() {

@@ -81,7 +81,9 @@ export function openableKey(names, resource) {
  * @param {Entry} entry which has the resource
  */
 export function resourceLink(names, resource, entry) {
-  const key = openableKey(names, resource);
+  // No listing has a destroyed key, so these entries lead to its page.
+  const isEnd = ["DestroyKey", "EraseKey"].includes(entry.action) && isKeyArn(resource);
+  const key = isEnd ? resource : openableKey(names, resource);
   const name = mono(nameOf(names, resource, entry.resources));
   return h("span", { title: resource }, key ? link(name, "keys/show", { key }) : name);
 }

@@ -1,7 +1,7 @@
 //! Rotates, enables, disables and deletes a key, and sets its automatic rotation.
 
 use conclave_proto::v1;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::api::action::{Action, short_id};
 use crate::api::call::Call;
@@ -37,8 +37,16 @@ pub(in crate::api) struct RotationRequest {
     days: Option<i32>,
 }
 
+// Only a scheduled deletion has dates.
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::api) struct ChangedKey {
+    deletion_ms: Option<u64>,
+    erased_by_ms: Option<u64>,
+}
+
 impl Action for ChangeRequest {
-    type Output = ();
+    type Output = ChangedKey;
 
     fn commands(&self) -> Vec<Command> {
         let days = self.days.unwrap_or(DELETION_DAYS).to_string();
@@ -63,7 +71,7 @@ impl Action for ChangeRequest {
         Some(format!("{verb} {}", short_id(&self.key)))
     }
 
-    async fn perform(self, call: Call) -> CallResult<()> {
+    async fn perform(self, call: Call) -> CallResult<ChangedKey> {
         let key_id = self.key;
         let client = call.client();
         match self.change {
@@ -79,13 +87,18 @@ impl Action for ChangeRequest {
             KeyAction::Delete => {
                 let deletion =
                     v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: self.days };
-                client.schedule_key_deletion(deletion).await?;
+                let key = client.schedule_key_deletion(deletion).await?.value.key;
+                let key = key.unwrap_or_default();
+                return Ok(ChangedKey {
+                    deletion_ms: key.deletion_date_ms,
+                    erased_by_ms: key.erased_by_date_ms,
+                });
             }
             KeyAction::Keep => {
                 client.cancel_key_deletion(v1::CancelKeyDeletionRequest { key_id }).await?;
             }
         }
-        Ok(())
+        Ok(ChangedKey::default())
     }
 }
 

@@ -13,3 +13,4 @@ pub(super) mod list;
 pub(super) mod names;
 pub(super) mod replicate;
 pub(super) mod show;
+pub(super) mod tombstone;

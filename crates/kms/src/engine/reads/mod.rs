@@ -22,6 +22,7 @@ pub(crate) mod account_lookups;
 mod accounts;
 mod aliases;
 mod certificates;
+pub(crate) mod erasure;
 pub(crate) mod identity;
 pub(crate) mod journal;
 mod links;

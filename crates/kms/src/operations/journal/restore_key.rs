@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_audit::annotation::policy_digest;
+use conclave_audit::erasure::ERASURE_UNDONE;
 use conclave_audit::parameters::{CREATED, OPERATORS, REVIVED_BY, VERSIONS_RESTORED};
 use conclave_planted_bugs::Bug;
 use conclave_proto::record;
@@ -18,6 +19,7 @@ use super::merge::MergedKey;
 use super::restore_account::restore_account;
 use super::saved_key::SavedKey;
 use crate::engine::cache::Cache;
+use crate::engine::reads::erasure::unwatched_until;
 use crate::engine::reads::{
     ALIASES_MAX, Reads, key_policy_record_id, key_record_id, tombstone_record_id,
 };
@@ -294,8 +296,18 @@ impl RestoreKey {
     ) -> Result<Vec<String>, Abort> {
         let SavedKey { key, policy, aliases, .. } = &self.newest;
         restore_account(txn, &self.newest)?;
-        if txn.reads.tombstone(key.id)?.is_some() {
-            txn.delete(tombstone_record_id(key.id));
+        match txn.reads.tombstone(key.id)? {
+            Some(tombstone) => {
+                txn.delete(tombstone_record_id(key.id));
+                if let Some(erased) = tombstone.erased {
+                    txn.add_parameter(ERASURE_UNDONE, erased.request_id);
+                }
+            }
+            // The domain does not know where the key has been in its other history.
+            None if txn.reads.has(Feature::Erasure)? => {
+                txn.write_all(&[unwatched_until(txn.now_ms)]);
+            }
+            None => {}
         }
         txn.add_parameter(CREATED, "true".to_owned());
         txn.add_parameter("KeySpec", key.spec.name().to_owned());

@@ -55,6 +55,7 @@ pub(crate) fn key_change(outcome: &WriteOutcome, domain: &DomainInfo) -> Option<
         key_state: if outcome.is_unsaved { CREATING } else { key.state.name() }.to_owned(),
         deletion_date_ms: Some(key.state.deletion_ms()).filter(|deletion_ms| *deletion_ms != 0),
         versions: key.versions,
+        erased_by_date_ms: None,
     })
 }
 

@@ -182,6 +182,7 @@ fn role_by_action() {
         Action::RotateKey,
         Action::DeleteExpiredKeyMaterial,
         Action::DestroyKey,
+        Action::EraseKey,
         Action::DeleteGrantsOfDestroyedKey,
         Action::RestoreStoredKey,
         Action::DeleteStoredKey,

@@ -144,6 +144,7 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
         | Kind::FeatureLevel
         | Kind::Placement
         | Kind::ClientHold
+        | Kind::Erasure
         | Kind::Unsaved
         | Kind::IndexKey
         | Kind::AuditKey

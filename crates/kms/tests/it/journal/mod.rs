@@ -5,6 +5,7 @@
 
 mod accounts;
 mod continuous;
+mod erasure;
 mod formats;
 mod histories;
 mod markers;

@@ -37,7 +37,7 @@ const SEQUENCES: u64 = 240;
 const SEQUENCES_FOR_FAULT: u64 = 2_000;
 
 /// The actions that only a node can send.
-const OF_NODES: [Action; 16] = [
+const OF_NODES: [Action; 17] = [
     Action::SaveKeys,
     Action::ReleaseKeys,
     Action::RestoreKey,
@@ -49,6 +49,7 @@ const OF_NODES: [Action; 16] = [
     Action::RotateKey,
     Action::DeleteExpiredKeyMaterial,
     Action::DestroyKey,
+    Action::EraseKey,
     Action::DeleteGrantsOfDestroyedKey,
     Action::SynchronizeMultiRegionKey,
     Action::RestoreStoredKey,

@@ -1,6 +1,9 @@
 //! Only a key's own account learns from a decryption that the key was destroyed.
 
+use conclave_kms::erasure::Survey;
+
 use super::*;
+use crate::erasure::{run_round, sweep_and_erase};
 
 const DESTROYED: &str = "was destroyed on 2023-11-21T22:13:20Z";
 const INVALID: &str = "InvalidCiphertextException";
@@ -86,4 +89,39 @@ fn a_refusal_that_names_a_destruction_guards_the_tombstone() {
         let plan = service.decide(&caller, &decrypt(&ciphertext).try_into().unwrap());
         assert!(plan.body.guards.keys().any(|record| record.kind() == Kind::Tombstone));
     }
+}
+
+#[test]
+fn a_further_account_learns_only_the_kind_of_an_obstacle() {
+    let mut service = teams();
+    let keys = ["ada", "pay.ada"].map(|it| (it, destroy_new_key(&mut service, it).0.id));
+    let survey = Survey::doubt(record::ObstacleKind::OldFiles, "/data/before-promotion-7");
+    run_round(&mut service, &survey);
+    let [first, further] = keys.map(|(administrator, key_id)| {
+        let reply = service.call(administrator, v1::GetKeyTombstoneRequest { key_id }).reply;
+        v1::GetKeyTombstoneResponse::try_from(reply.unwrap()).unwrap()
+    });
+    for (response, has_details) in [(first, true), (further, false)] {
+        assert_eq!(Vec::from_iter(response.obstacles.iter().map(|it| &it.kind)), ["old-files"]);
+        let text = format!("{response:?}");
+        assert_eq!(["node-1", "before-promotion"].map(|it| text.contains(it)), [has_details; 2]);
+    }
+}
+
+#[test]
+fn only_the_first_account_learns_which_members_have_not_swept() {
+    let mut service = teams();
+    for (administrator, expected) in [("ada", vec!["node-1"]), ("pay.ada", Vec::new())] {
+        let key_id = destroy_new_key(&mut service, administrator).0.id;
+        let reply = service.call(administrator, v1::GetKeyTombstoneRequest { key_id }).reply;
+        let response = v1::GetKeyTombstoneResponse::try_from(reply.unwrap()).unwrap();
+        assert_eq!(response.unswept_members, expected);
+    }
+}
+
+#[test]
+fn the_entry_of_an_erasure_names_the_key_in_its_own_account() {
+    let mut service = teams();
+    let (key, _) = destroy_new_key(&mut service, "pay.ada");
+    assert_eq!(sweep_and_erase(&mut service, &key.id).entry.resources, [key.arn]);
 }

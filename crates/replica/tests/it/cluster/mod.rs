@@ -7,6 +7,7 @@ mod disk_key;
 mod distance;
 mod early_commit;
 mod elections;
+mod erasure;
 mod fence;
 mod history;
 mod membership;

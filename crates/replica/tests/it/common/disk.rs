@@ -34,6 +34,15 @@ pub fn marker(number: u64) -> Vec<u8> {
     [*MARK, number.to_be_bytes(), (!number).to_be_bytes()].concat().repeat(4)
 }
 
+/// Whether `file` has the [`marker`] of `number`.
+pub fn has_marker(file: &[u8], number: u64) -> bool {
+    const ZEROS: [u8; 4096] = [0; 4096];
+    let marker = marker(number);
+    let copy = &marker[..24];
+    let mut pages = file.chunks(ZEROS.len()).filter(|page| **page != ZEROS);
+    pages.any(|page| page.windows(copy.len()).any(|window| window == copy))
+}
+
 impl Disk {
     pub fn set(&self, syncs: Syncs) {
         *self.syncs.lock() = syncs;

@@ -4,6 +4,7 @@ mod codec;
 mod damage;
 mod disk_full;
 mod durable;
+mod erasure;
 mod format;
 mod kill;
 mod model;

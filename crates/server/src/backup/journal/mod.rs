@@ -23,18 +23,19 @@ use crate::execute::request::commit_request;
 use crate::node::domain_host::DomainHost;
 
 /// The txns that are on their way at once. They share batches in the Raft log.
-const CONCURRENT_TXNS: usize = 16;
+pub(crate) const CONCURRENT_TXNS: usize = 16;
 
 /// Commits requests of the node itself at the same time, and returns their outcomes in order.
-async fn commit_together(
+pub(crate) async fn commit_together(
     DomainHost { node, hosted }: &DomainHost,
     requests: &[Request],
 ) -> Result<Vec<CommittedRequest>, RequestError> {
-    let caller = Caller::node(&hosted.name);
+    // A receipt finds its entry by the request id, so each request has its own.
+    let callers: Vec<_> = requests.iter().map(|_| Caller::node(&hosted.name)).collect();
     let counters = &node.request_counters;
     let mut commits = Vec::new();
-    for request in requests {
-        commits.push(commit_request(hosted, counters, &caller, Duration::ZERO, request, None));
+    for (request, caller) in requests.iter().zip(&callers) {
+        commits.push(commit_request(hosted, counters, caller, Duration::ZERO, request, None));
     }
     join_all(commits).await.into_iter().collect()
 }

@@ -124,6 +124,8 @@ struct Saver<'a> {
     /// The next round goes on after this marker, so that no key starves.
     after: Option<RecordId>,
     has_logged_failure: bool,
+    /// Whether the record of the sweeps knows the repository.
+    is_noted: bool,
 }
 
 struct Base {
@@ -135,7 +137,7 @@ impl<'a> Saver<'a> {
     fn new(host: &'a DomainHost) -> Self {
         let schedule = host.node.config.backup.as_ref();
         let access = schedule.map(|schedule| RepositoryAccess::new(&host.hosted, &schedule.to));
-        Self { host, access, base: None, after: None, has_logged_failure: false }
+        Self { host, access, base: None, after: None, has_logged_failure: false, is_noted: false }
     }
 
     /// Runs a round. A silent store fails only after a long timeout, so the finding comes earlier.
@@ -161,6 +163,7 @@ impl<'a> Saver<'a> {
     /// Returns `None` if the base has changed, and the round must begin again.
     async fn try_round(&mut self) -> Result<Option<NextRound>, SaveError> {
         let hosted = &self.host.hosted;
+        let _writing = hosted.repository_writes.begin();
         forget_saved_changes(hosted)?;
         let after = self.after.take();
         let Some(batch) = read_batch(hosted, after.as_ref())? else {
@@ -202,6 +205,12 @@ impl<'a> Saver<'a> {
             // The base may be newer than the batch, so the keys are read again.
             return self.base.as_ref().map(|_| None).ok_or(SaveError::NoBase);
         };
+        if !self.is_noted
+            && let Some((access, schedule)) =
+                self.access.as_ref().zip(self.host.node.config.backup.as_ref())
+        {
+            self.is_noted = access.note(repository, schedule).await?;
+        }
         let mut objects = batch.plan_objects(&base.manifest);
         let sign = |content: &_| {
             let signed = hosted.with_keyring(|keyring| batch.sign(content, keyring?));

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod early_commit;
+mod erasure;
 mod fence;
 mod rekey;
 mod search;

@@ -67,7 +67,12 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
         ),
         job(&["scheduler"], Row::new("the scheduler", ALWAYS, gets_destroyed).at(Phase::Later)),
         job(
-            &["re-encryption"],
+            &["erasure", "sweep"],
+            Row::new("the sweeps that erase destroyed keys", ALWAYS, |_| probe(sweeps))
+                .at(Phase::Later),
+        ),
+        job(
+            &["re-encryption", "retired keys"],
             Row::new("re-encryption under a new domain key", ALWAYS, |_| probe(reencrypts))
                 .at(Phase::Regrown),
         ),
@@ -192,6 +197,21 @@ fn finds_violation(site: &mut Site) -> Result<(), String> {
     let rule = "[residency.far]\nregions = [\"z\"]\ntag = { data = \"far\" }\nkeep_out = true\n";
     site.apply(rule);
     eventually(|| has_finding(&site.node_status(&site.cluster.leader()), "residency-violated"))
+}
+
+/// The site has a tombstone from the start. The rounds of each history count from 1, so only the
+/// eight days bring a second one.
+fn sweeps(site: &mut Site) -> Result<(), String> {
+    let has = |entry: &Value, name: &str, value: &str| {
+        let mut parameters = entry["parameters"].as_array().into_iter().flatten();
+        parameters.any(|it| it["name"] == name && it["value"] == value)
+    };
+    eventually(|| {
+        let listed = site.json("audit list --action SweepFiles --limit 1000");
+        let entries = listed["entries"].as_array().unwrap().iter();
+        let reports = entries.filter(|it| has(it, "step", "end") && has(it, "round", "2"));
+        require(reports.count() >= 3, &listed)
+    })
 }
 
 fn reencrypts(site: &mut Site) -> Result<(), String> {

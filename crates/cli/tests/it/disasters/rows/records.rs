@@ -85,6 +85,12 @@ pub(super) fn row(kind: Kind) -> Row {
         Kind::CertificateFamily => Row::new("revocations", ALWAYS, stays_revoked),
         Kind::Unsaved => Row::new("keys that wait for the key journal", ALWAYS, create_waiting_key)
             .at(Phase::Held),
+        Kind::Erasure => Row::new("the copies that an erasure cannot check", ALWAYS, |site| {
+            site.run("backup create --to by-hand");
+            let line = format!("key tombstone {} --output json", site.read("destroyed"));
+            prints(&line, "manual-backup".to_owned())
+        })
+        .at(Phase::Held),
         Kind::IndexKey => Row::new("the index key, which hides names", ALWAYS, |_| {
             // The id of a principal's record derives from its name, under this key.
             succeeds_as("key-user".to_owned(), USE)

@@ -51,6 +51,12 @@ impl Cluster {
 
 /// Reissues all certificates for ten years, and restarts every node with a separate fake clock.
 pub fn restart_with_fake_clocks(cluster: &mut Cluster) -> Vec<Clock> {
+    let regions = vec!["local"; cluster.nodes.len()];
+    restart_with_fake_clocks_in(cluster, &regions)
+}
+
+/// Like [`restart_with_fake_clocks`], for nodes that are each in their item of `regions`.
+pub fn restart_with_fake_clocks_in(cluster: &mut Cluster, regions: &[&str]) -> Vec<Clock> {
     let (pki, names) = (cluster.pki(), cluster.names());
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
     ids.iter().for_each(|id| cluster.terminate(id));
@@ -75,10 +81,10 @@ pub fn restart_with_fake_clocks(cluster: &mut Cluster) -> Vec<Clock> {
         issue.args(["pki", "issue", "client", client, "--dir"]).arg(&fresh).args(days);
         run(&mut issue);
     }
-    for id in &ids {
+    for (id, region) in ids.iter().zip(regions) {
         let dir = cluster.dir.path().join(id);
         let mut issue = conclave();
-        issue.args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--region", "local"]);
+        issue.args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--region", region]);
         issue.arg("--dir").arg(&fresh);
         run(issue.args(days));
         for (from, to) in [("ca.pem", "ca.pem"), (".pem", "node.pem"), (".key", "node.key")] {

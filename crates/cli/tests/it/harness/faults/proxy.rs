@@ -24,7 +24,11 @@ struct State {
 
 impl Proxy {
     pub fn to(target: &str) -> Self {
-        let address = crate::harness::address();
+        Self::at(crate::harness::address(), target)
+    }
+
+    /// Listens on an address that the target's callers already know.
+    pub fn at(address: String, target: &str) -> Self {
         let listener = TcpListener::bind(&address).unwrap();
         let state = Arc::new(Mutex::new(State::default()));
         let (shared, target) = (Arc::clone(&state), target.to_owned());
