@@ -29,7 +29,7 @@ impl Recipient {
 
 impl fmt::Debug for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.to_string())
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
