@@ -195,6 +195,30 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenameunresolved"
           summary: "{{ $labels.instance }} cannot look up a name in DNS"
           description: "Do not restart the node, which may depend on a kept address. `conclave doctor` shows the name."
+      - alert: ConclaveKeyStoreFailing
+        expr: conclave_findings{kind="key-store-failing"} > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeystorefailing"
+          summary: "{{ $labels.instance }} cannot use a key store"
+          description: "`conclave status` names the store and the cause. Other keys are not affected."
+      - alert: ConclaveKeyStoreObjectUnusable
+        expr: conclave_findings{kind="key-store-object-unusable"} > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeystoreobjectunusable"
+          summary: "The HSM of {{ $labels.instance }} lacks an object that keys need"
+          description: "`conclave status` names it. Copy it from another HSM, because the keys are lost with its last copy."
+      - alert: ConclaveKeyStoreWeak
+        expr: max by (job, kind) (conclave_findings{kind=~"key-store-object-weak|key-store-entangled"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeystoreweak"
+          summary: "A key store of {{ $labels.job }} protects its keys less than it could"
+          description: "`conclave doctor` names the store and the weakness."
       - alert: ConclaveIssuerFetchFailing
         expr: max by (job) (conclave_findings{kind="issuer-fetch-failing"}) > 0
         for: 15m

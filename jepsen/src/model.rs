@@ -1,12 +1,22 @@
 //! The sequential specification that both judges apply.
 //!
-//! An *object* is two keys, an alias for one of the keys, and a principal. Objects are independent of each other. An
-//! operation such as `Encrypt` reads three records, so the model also covers transactions over several records.
+//! An *object* is two keys, an alias for one of the keys, a principal, and maybe the key store of both keys. Objects
+//! are independent of each other. An operation such as `Encrypt` reads three records, so the model also covers
+//! transactions over several records.
 
 use serde::Serialize;
 
 /// The limit of AWS KMS for on-demand rotations of a key.
 const ROTATIONS_MAX: u32 = 25;
+pub(crate) const INVALID_STATE: &str = "KMSInvalidStateException";
+
+/// Whether an error says that the device of a key store has given no answer. That can happen in any state, and changes
+/// nothing, so the judges treat it as a failed call.
+pub(crate) fn is_device_failure(error: &str) -> bool {
+    ["KeyUnavailableException", "CustomKeyStoreInvalidStateException"]
+        .iter()
+        .any(|name| error.starts_with(name))
+}
 
 /// An operation on one object. `key` is 0 or 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -48,6 +58,10 @@ pub(crate) enum Op {
     SetAccess {
         allowed: bool,
     },
+    /// `ConnectCustomKeyStore` or `DisconnectCustomKeyStore`.
+    SetConnected {
+        connected: bool,
+    },
 }
 
 impl Op {
@@ -80,6 +94,7 @@ pub(crate) struct State {
     keys: [KeyState; 2],
     target: usize,
     revoked: bool,
+    disconnected: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -99,7 +114,7 @@ impl State {
         match op {
             Op::Read { key } => {
                 let KeyState { value, disabled, .. } = self.keys[key];
-                return Output::Key { value, enabled: !disabled };
+                return Output::Key { value, enabled: !disabled && !self.disconnected };
             }
             Op::List | Op::Encrypt => return Output::Target(self.target),
             Op::Decrypt { plaintext, .. } => return Output::Plaintext(plaintext),
@@ -115,12 +130,12 @@ impl State {
             }
             Op::MoveAlias { key } => self.target = key,
             Op::SetAccess { allowed } => self.revoked = !allowed,
+            Op::SetConnected { connected } => self.disconnected = !connected,
         }
         Output::Done
     }
 
     fn refusal(&self, op: Op) -> Option<&'static str> {
-        const INVALID_STATE: &str = "KMSInvalidStateException";
         let is_pending = |key: usize| self.keys[key].pending_deletion;
         Some(match op {
             Op::Encrypt if self.revoked => "AccessDeniedException",
@@ -139,6 +154,7 @@ impl State {
             Op::Decrypt { key, .. } | Op::Rotate { key } if self.keys[key].disabled => {
                 "DisabledException"
             }
+            Op::Encrypt | Op::Decrypt { .. } if self.disconnected => INVALID_STATE,
             Op::Rotate { key } if self.keys[key].rotations == ROTATIONS_MAX => {
                 "LimitExceededException"
             }

@@ -75,6 +75,7 @@ impl Tier {
                 (Workload::Aliases, Fault::Partition),
                 (Workload::Membership, Fault::Delay),
                 (Workload::Rekeying, Fault::Kill),
+                (Workload::KeyStores, Fault::Partition),
             ],
             // In diagonals, so that an unfinished soak has seen all workloads and all faults.
             Self::Soak => (0..workloads.len())

@@ -13,7 +13,8 @@ use crate::cluster::topology::Topology;
 use crate::cluster::{ADMIN, AS_ADMIN, Cluster, Setup};
 use crate::fault::Fault;
 use crate::history::{self, AuditEntry, now_ns};
-use crate::judge::{Verdict, judge};
+use crate::judge::{Verdict, judge, judge_coverage};
+use crate::model::is_device_failure;
 use crate::plan::Plan;
 use crate::report::{Counts, Injection, Summary};
 use crate::system::{block_on, output, retry, retry_for};
@@ -56,6 +57,7 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
         ipv6,
         dns: None,
         seal,
+        has_key_stores: workload == Workload::KeyStores,
         fake_clocks,
         snapshot_entries: SNAPSHOT_ENTRIES[seed as usize % SNAPSHOT_ENTRIES.len()],
     };
@@ -72,7 +74,7 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
         cluster.network.set_distance(Duration::ZERO)?;
         clients.read_back(&cluster)?;
         check_convergence(&mut cluster)?;
-        block_on(read_audit_log(&cluster))
+        block_on(read_audit_log(&cluster, workload))
     });
     drop(cluster);
     let history = clients.into_history();
@@ -80,7 +82,10 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
     let verdict = match audit {
         Ok(audit) => {
             history::save(&dir.join("audit.jsonl"), &audit)?;
-            judge(&history, &audit)
+            match judge(&history, &audit) {
+                Verdict::Valid if workload == Workload::KeyStores => judge_coverage(&history),
+                verdict => verdict,
+            }
         }
         Err(error) => Verdict::Invalid(format!("{error:#}")),
     };
@@ -172,12 +177,15 @@ fn check_convergence(cluster: &mut Cluster) -> Result<()> {
     retry(|| output(&mut cluster.command(&verify))).map(drop)
 }
 
-async fn read_audit_log(cluster: &Cluster) -> Result<Vec<AuditEntry>> {
+async fn read_audit_log(cluster: &Cluster, workload: Workload) -> Result<Vec<AuditEntry>> {
     let mut stream =
         cluster.client(ADMIN)?.list_audit(v1::ListAuditRequest::default()).await?.value;
     let mut entries = Vec::new();
     while let Some(item) = stream.next().await? {
         let entry = item.entry.context("an audit entry is empty")?;
+        if workload == Workload::KeyStores && is_device_failure(&entry.reason) {
+            continue;
+        }
         if let Some(call) = history::call_number(&entry.request_id) {
             let succeeded = entry.outcome() == audit::Outcome::Success;
             entries.push(AuditEntry { revision: (item.log_index, item.position), call, succeeded });

@@ -71,7 +71,7 @@ NEWER_PYTHON = {"pkcs11-check": ("pkcs11-check", "0.2.3")}
 # The program is a link to a root file system.
 ROOTS = {debian_root.DEBIAN_13: ("debian", debian_root.VERSION)}
 # Groups of pyproject.toml. The program is a link to the folder of the virtual environment.
-PYTHON_GROUPS = {"analysts"}
+PYTHON_GROUPS = {"analysts", "aws-cli"}
 
 
 class MissingInstallerError(Exception):

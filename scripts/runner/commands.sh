@@ -116,7 +116,8 @@ jepsen() {
 }
 
 # fault_runs SEED SECONDS FAULT...: eight rounds of each fault, with consecutive seeds. With SECONDS other than 0, goes
-# round the faults until that time is over instead. The workloads membership and rekeying contain all others.
+# round the faults until that time is over instead. The workloads membership and rekeying contain all others except
+# key-stores, which the step `faults` runs.
 fault_runs() {
   local first="$1" seconds="$2" faults=("${@:3}") topologies=(2+2+1 2+1 2+2) status=0 seed fault plan
   SECONDS=0

@@ -42,6 +42,7 @@ SOURCES = every(
     "scripts/check-structure",
     "scripts/checks/blocking-calls",
     "scripts/checks/portability",
+    "scripts/checks/key-store-format",
     "scripts/docs/check-links",
     "scripts/docs/check-rendering",
     "scripts/docs/count-commands",

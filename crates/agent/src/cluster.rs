@@ -93,6 +93,11 @@ impl CallError {
             .any(|exception| self.is(exception))
     }
 
+    /// Whether the same request may succeed later, without a change to the key.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable(_)) || self.is(Exception::KeyUnavailable)
+    }
+
     pub(crate) fn has_cause(&self, wanted: RefusalCause) -> bool {
         matches!(self, Self::Refused { cause, .. } if *cause == Some(wanted))
     }
@@ -120,9 +125,21 @@ impl From<ClientError> for CallError {
                     message: error.to_string(),
                 }
             }
+            // The nodes serve, so the other calls of a batch go on.
+            _ if is_store_failure(&error) => Self::Refused {
+                name: Exception::KeyUnavailable.name().to_owned(),
+                cause: error.cause(),
+                message: error.to_string(),
+            },
             _ => Self::Unavailable(error.to_string()),
         }
     }
+}
+
+/// Whether the client has given up, because no node gets an answer from the key's store.
+pub(crate) fn is_store_failure(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unreachable { .. })
+        && error.cause() == Some(RefusalCause::KeyStoreFailing)
 }
 
 /// A request of `kms.proto`.

@@ -274,6 +274,16 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         | A::DestroyKey
         | A::DeleteImportedKeyMaterial
         | A::DeleteExpiredKeyMaterial => " (the keys come back)",
+        A::DisconnectCustomKeyStore => {
+            " (the keys of the stores come back; repeat `conclave hsm disconnect` before clients \
+             return)"
+        }
+        A::CreateCustomKeyStore | A::ConnectCustomKeyStore => " (repeat `conclave hsm connect`)",
+        A::UpdateCustomKeyStore => {
+            " (the old PIN or default secret comes back; repeat `conclave hsm connect` with \
+             --pin-file or --hsm-key)"
+        }
+        A::DeleteCustomKeyStore => " (the stores come back with their PINs)",
         A::SetBackupJournal => " (the old mode comes back; run `conclave backup journal set`)",
         A::RestoreKey => " (these versions return only if the journal still has them)",
         A::CreateStoredKey => " (data under these stored keys can never be decrypted)",

@@ -1,7 +1,9 @@
 //! What the audit entry `EraseKey` proves, and the copies that it leaves out.
 
 use conclave_audit::action::AuditAction;
-use conclave_audit::erasure::{DESTROYED_MS, MEMBERS, NOTHING_OUTSIDE, OUTSIDE, Outside};
+use conclave_audit::erasure::{
+    DESTROYED_MS, MEMBERS, NOTHING_OUTSIDE, OUTSIDE, Outside, STORE_OBJECTS,
+};
 use conclave_audit::parameters::parameter;
 use conclave_proto::audit::{Entry, Outcome};
 
@@ -16,6 +18,8 @@ pub struct ErasureProof<'a> {
     pub members: Vec<&'a str>,
     /// The names of the kinds of copies that the cluster cannot check.
     pub outside: Vec<&'a str>,
+    /// The labels of the objects that the key has needed. They stay in its key store.
+    pub store_objects: Vec<&'a str>,
 }
 
 impl<'a> ErasureProof<'a> {
@@ -39,6 +43,7 @@ impl<'a> ErasureProof<'a> {
             destroyed_ms: parameter(entry, DESTROYED_MS)?.parse().ok()?,
             members: list(MEMBERS)?,
             outside,
+            store_objects: list(STORE_OBJECTS).unwrap_or_default(),
         })
     }
 }
@@ -82,6 +87,7 @@ mod tests {
             destroyed_ms: 7,
             members: vec!["n1", "n2"],
             outside: vec!["replica", "tape"],
+            store_objects: Vec::new(),
         };
         assert_eq!(ErasureProof::of(&entry).unwrap(), expected);
         let phrases = describe_outside(&expected.outside);

@@ -7,6 +7,7 @@ use conclave_proto::v1::{GetKeyLastUsageResponse, GetKeyRotationStatusResponse, 
 use serde::Serialize;
 
 use crate::copies::Copies;
+use crate::key_stores::StoreObject;
 use crate::table::Table;
 use crate::text::{date, key_id};
 
@@ -51,6 +52,10 @@ pub struct InventoryKey {
     pub residency_rules: Vec<String>,
     /// The other domains with a copy.
     pub copies: Vec<String>,
+    /// The name of the key store that every use needs.
+    pub key_store: Option<String>,
+    /// The objects that its versions need there, the current one last.
+    pub key_store_objects: Vec<StoreObject>,
 }
 
 /// Whether material of the key comes from outside Conclave. The origin alone does not tell: a key
@@ -84,6 +89,8 @@ impl InventoryKey {
         Self {
             copies: copies.collect(),
             imported: has_imported_material(&key),
+            key_store_objects: StoreObject::list(&key.key_store_objects),
+            key_store: Some(key.key_store).filter(|name| !name.is_empty()),
             arn: key.arn,
             aliases: key.aliases,
             description: key.description,
@@ -104,6 +111,22 @@ impl InventoryKey {
             last_use_ms: used.key_last_usage.as_ref().map(|last| last.timestamp_ms),
             residency_rules: key.residency_rules,
         }
+    }
+
+    /// The places of the key, for people. `regions` are those of the nodes.
+    fn describe_places(&self, regions: &[String]) -> String {
+        let is_pair = self.key_store_objects.iter().any(|object| object.is_pair);
+        let mut places = vec![regions.join(", ")];
+        match &self.key_store {
+            Some(store) if is_pair => {
+                return format!("in the key store {store}, which regions and rules do not cover");
+            }
+            Some(store) => places.push(format!("needs the key store {store}")),
+            None => {}
+        }
+        places.extend(self.copies.iter().map(|domain| format!("copy in {domain}")));
+        places.extend(self.residency_rules.iter().map(|rule| format!("rule {rule}")));
+        places.join("; ")
     }
 
     /// The first alias, or else the id.
@@ -146,6 +169,28 @@ impl Inventory {
             .with_notes(&["`conclave key inventory --csv` lists every key."])
     }
 
+    /// The objects in key stores, with the number of keys that need each. `None` without any.
+    pub(crate) fn to_store_table(&self) -> Option<Table> {
+        let mut objects = BTreeMap::<_, (&StoreObject, usize)>::new();
+        for object in self.keys.iter().flat_map(|key| &key.key_store_objects) {
+            objects.entry((&object.label, &object.fingerprint)).or_insert((object, 0)).1 += 1;
+        }
+        let rows = objects.values().map(|(object, keys)| {
+            let claims = match object.weaknesses.join(", ") {
+                weaknesses if weaknesses.is_empty() => "no weakness".to_owned(),
+                weaknesses => weaknesses,
+            };
+            let StoreObject { label, fingerprint, .. } = (*object).clone();
+            [label, object.kind().to_owned(), keys.to_string(), claims, fingerprint]
+        });
+        let columns = ["LABEL", "KIND", "KEYS", "THE TOKEN CLAIMS", "FINGERPRINT"];
+        let table = Table::new("Objects in key stores", columns, rows).with_notes(&[
+            "The attributes are the token's own claims from the time when the object came into use. Conclave cannot prove them, or that the token is hardware.",
+            "The private key of a pair is only in the HSM, whose administrators can sign with it.",
+        ]);
+        (!objects.is_empty()).then_some(table)
+    }
+
     /// The limits of the answer.
     pub fn notes(&self) -> Vec<String> {
         let Some(first) = self.unreadable.first() else { return Vec::new() };
@@ -160,9 +205,6 @@ impl Inventory {
     pub fn to_table(&self, rows_max: usize) -> Table {
         let day = |ms: Option<u64>| ms.map_or("never".to_owned(), date);
         let rows = self.keys.iter().map(|key| {
-            let mut places = vec![self.regions.join(", ")];
-            places.extend(key.copies.iter().map(|domain| format!("copy in {domain}")));
-            places.extend(key.residency_rules.iter().map(|rule| format!("rule {rule}")));
             [
                 key_id(&key.arn).to_owned(),
                 key.aliases.join(", "),
@@ -172,7 +214,7 @@ impl Inventory {
                 key.rotation_days.map_or("off".to_owned(), |days| format!("{days} days")),
                 day(key.last_rotation_ms),
                 day(key.last_use_ms),
-                places.join("; "),
+                key.describe_places(&self.regions),
                 key.description.clone(),
             ]
         });

@@ -17,6 +17,7 @@ mod html;
 pub mod inventory;
 pub mod key_query;
 pub mod key_scope;
+pub mod key_stores;
 pub mod locked_out;
 mod pair;
 pub mod residency;

@@ -18,7 +18,7 @@ pub enum Class {
     Authenticates,
     /// Changes who can use a key. Policies can depend on tags and aliases, so these count.
     ChangesRights,
-    /// Changes the state, the material or the settings of one key, within the domain.
+    /// Changes the state, the material or the settings of one key or key store, within the domain.
     ChangesKey,
     /// Can take the material of one key into the domain or out of it.
     MovesKey,
@@ -247,12 +247,12 @@ define_actions! {
     ReplicateKey: MovesKey;
     UpdatePrimaryRegion: ChangesKey;
     SynchronizeMultiRegionKey: MovesKey;
-    CreateCustomKeyStore: Operates;
+    CreateCustomKeyStore: ChangesKey;
     DescribeCustomKeyStores: Reads;
-    ConnectCustomKeyStore: Operates;
-    DisconnectCustomKeyStore: Operates;
-    UpdateCustomKeyStore: Operates;
-    DeleteCustomKeyStore: Operates;
+    ConnectCustomKeyStore: ChangesKey;
+    DisconnectCustomKeyStore: ChangesKey;
+    UpdateCustomKeyStore: ChangesKey;
+    DeleteCustomKeyStore: ChangesKey;
 
     // Events of nodes, and procedures that another action authorizes.
     AbandonShareEpoch: Routine;

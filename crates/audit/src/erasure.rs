@@ -8,11 +8,16 @@ pub const DESTROYED_MS: &str = "DestroyedMs";
 pub const OUTSIDE: &str = "Outside";
 /// The value of [`OUTSIDE`] if the cluster knows of no copy.
 pub const NOTHING_OUTSIDE: &str = "none";
+/// For a key of a key store: the labels of the objects that it has needed, separated by commas.
+pub const STORE_OBJECTS: &str = "KeyStoreObjects";
 /// In the entry that brings an erased key back: the request id of its `EraseKey`.
 pub const ERASURE_UNDONE: &str = "ErasureUndone";
 
 /// What the entry claims, at its own time.
 pub const SCOPE: &str = "No file in these members' data directories, caches and backup repositories holds this key. This excludes copies that people made, freed disk blocks, and noncurrent versions in a bucket.";
+
+/// What the entry means for a key with [`STORE_OBJECTS`].
+pub const STORE_SCOPE: &str = "The key also needed these objects of a key store, which Conclave never destroys. A secret decrypts nothing without the erased material, and a remaining copy of that material decrypts nothing without the secret. A key pair can sign until the HSM's administrators destroy it.";
 
 /// A kind of copy that the cluster has seen since the key's creation, or cannot rule out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,17 +29,19 @@ pub enum Outside {
     BucketVersions,
     Replica,
     Imported,
+    KeyStore,
 }
 
 impl Outside {
     /// All kinds, in the order of the parameter.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::ManualBackup,
         Self::FormerNode,
         Self::FormerRepository,
         Self::BucketVersions,
         Self::Replica,
         Self::Imported,
+        Self::KeyStore,
     ];
 
     /// The name in the parameter.
@@ -46,6 +53,7 @@ impl Outside {
             Self::BucketVersions => "bucket-versions",
             Self::Replica => "replica",
             Self::Imported => "imported",
+            Self::KeyStore => "key-store",
         }
     }
 
@@ -65,6 +73,7 @@ impl Outside {
             }
             Self::Replica => "a linked domain, which erases its own copy",
             Self::Imported => "the place from which the key's material was imported",
+            Self::KeyStore => "the HSM that has the private key, and its backups",
         }
     }
 }

@@ -25,6 +25,12 @@ pub const KEY_VERSION: &str = "KeyVersion";
 pub const SOURCE_KEY_VERSION: &str = "SourceKeyVersion";
 /// The [`KEY_VERSION`] of the new ciphertext in a ReEncrypt.
 pub const DESTINATION_KEY_VERSION: &str = "DestinationKeyVersion";
+/// The name of a key store.
+pub const KEY_STORE: &str = "KeyStore";
+/// The label of an object in a key store.
+pub const HSM_KEY: &str = "HsmKey";
+/// The fingerprint of that object, in hex.
+pub const HSM_FINGERPRINT: &str = "HsmFingerprint";
 /// The domain that gets a replica.
 pub const REPLICA_REGION: &str = "ReplicaRegion";
 /// The number of versions of a key that leave for a linked domain.

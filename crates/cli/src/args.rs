@@ -118,9 +118,8 @@ pub(crate) enum Command {
     /// List, revoke and renew certificates, and enrol new clients.
     #[command(subcommand)]
     Certificate(commands::certificate::CertificateCommand),
-    /// Try an HSM or a TPM before a node uses it.
+    /// Connect key stores, and prepare and try an HSM or a TPM.
     #[command(subcommand)]
-    #[cfg(target_os = "linux")]
     Hsm(commands::hsm::HsmCommand),
     /// Initialize the cluster, unseal and seal nodes, and replace shares.
     #[command(subcommand)]

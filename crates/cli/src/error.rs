@@ -25,6 +25,9 @@ use thiserror::Error;
 use crate::expired_node::advise_recovery;
 use crate::output::{Format, printable, stderr};
 
+const KEY_STORE_FAILING: &str = "The nodes cannot use the HSM behind this key store; other keys still \
+    work. `conclave doctor` shows an operator the cause on each node.";
+
 #[derive(Debug, Error)]
 pub(crate) enum CliError {
     #[error(transparent)]
@@ -251,6 +254,7 @@ impl CliError {
             Self::Client(error @ ClientError::Unreachable { .. }) => match error.cause() {
                 // The nodes have answered, and their message has the next step.
                 Some(RefusalCause::ClientsHeld | RefusalCause::RecoveryPending) => None,
+                Some(RefusalCause::KeyStoreFailing) => Some(KEY_STORE_FAILING.to_owned()),
                 Some(RefusalCause::PartialHistory) => Some(
                     "Among the endpoints must be an open node with the whole audit history.".into(),
                 ),
@@ -331,6 +335,21 @@ fn hint_for(
         (Some(RefusalCause::UnknownKeyMaterial), _) => "See `conclave key rotation list KEY`.",
         (Some(RefusalCause::UnknownKey), _) => "See `conclave key list`.",
         (Some(RefusalCause::KeyDestroyed), _) => "See `conclave key tombstone KEY_ID`.",
+        (Some(RefusalCause::KeyStoreDisconnected), _) => {
+            "If it was in use, find out why first: `conclave audit list --action DisconnectCustomKeyStore`."
+        }
+        (Some(RefusalCause::WrongPin), _) => {
+            "Give the token's PIN with `conclave hsm connect NAME --pin-file FILE`. Spaces in the file \
+             count. Each wrong PIN costs one of the token's tries, so do not guess."
+        }
+        (_, Some(Exception::CustomKeyStoreNotFound)) => "`conclave status` lists the key stores.",
+        (_, Some(Exception::XksKeyNotFound)) => {
+            "Create the object with `conclave hsm create-key` or the vendor's tool, in the HSM of every \
+             node. Its label is the store's name, a dot, and the name in --hsm-key. A store that is another KMS has only the secrets in the nodes' configuration."
+        }
+        (_, Some(Exception::XksKeyAlreadyInUse)) => {
+            "An object serves only one key, even after that key's destruction. Use another object."
+        }
         (Some(RefusalCause::UnusableMaterial), _) => return None,
         (Some(RefusalCause::NotPrimary), _) => {
             "Only a key from `conclave key create --multi-region` can have replicas. For a replica, \

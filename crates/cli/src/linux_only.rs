@@ -7,7 +7,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, Command, value_parser};
 
 /// The commands whose variants have `#[cfg(target_os = "linux")]`.
-const LINUX_ONLY: [&str; 15] = [
+const LINUX_ONLY: [&str; 16] = [
     "backup create",
     "backup import-keys",
     "backup list",
@@ -16,7 +16,8 @@ const LINUX_ONLY: [&str; 15] = [
     "cluster",
     "dev",
     "drill restore",
-    "hsm",
+    "hsm check",
+    "hsm create-key",
     "migrate",
     "recover begin",
     "recover inspect",
@@ -68,6 +69,7 @@ mod tests {
             ("", include_str!("args.rs")),
             ("backup ", include_str!("commands/backup/mod.rs")),
             ("drill ", include_str!("commands/drill/args.rs")),
+            ("hsm ", include_str!("commands/hsm/mod.rs")),
             ("recover ", include_str!("commands/recover/mod.rs")),
             ("standby ", include_str!("commands/standby/mod.rs")),
         ] {
@@ -84,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_missing_command_takes_any_arguments_and_is_a_usage_error() {
-        let client = add_missing(Command::new("conclave").subcommand(Command::new("backup")));
+        let client =
+            add_missing(Command::new("conclave").subcommands(["backup", "hsm"].map(Command::new)));
         for line in ["conclave dev", "conclave hsm check -x", "conclave backup restore --from a"] {
             client.clone().try_get_matches_from(line.split(' ')).expect(line);
         }

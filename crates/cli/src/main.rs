@@ -61,6 +61,11 @@ const UNLOCKED_SECRETS: &str = if cfg!(windows) {
 };
 
 fn main() -> ExitCode {
+    // Only a node starts this command, so it is no part of the command line and its help.
+    #[cfg(target_os = "linux")]
+    if std::env::args_os().nth(1).is_some_and(|it| it == conclave_key_store::PROCESS_COMMAND) {
+        return conclave_key_store::run_store_process();
+    }
     let cli = Cli::parse_or_exit();
     if cli.needs_hardening {
         let _ = ProcessHardening::apply();
@@ -133,7 +138,6 @@ async fn dispatch(app: &App, command: Command) -> Result<(), CliError> {
         Command::Cluster(command) => commands::cluster::run(app, &command).await,
         Command::Pki(command) => commands::issue::run(app, command).await,
         Command::Certificate(command) => commands::certificate::run(app, command).await,
-        #[cfg(target_os = "linux")]
         Command::Hsm(command) => commands::hsm::run(app, command).await,
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,

@@ -23,6 +23,9 @@ pub(crate) struct ServerArgs {
     /// Exit when the parent process exits or crashes. Used by `conclave dev`.
     #[arg(long, value_name = "PID", hide = true)]
     die_with_parent: Option<i32>,
+    /// Take the sections [key_stores.NAME] from this file. Used by `conclave drill restore`.
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with = "check")]
+    key_stores: Option<PathBuf>,
 }
 
 pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
@@ -38,8 +41,12 @@ pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
             return Err(CliError::Server("the parent process has already exited".to_owned()));
         }
     }
-    conclave_server::run(&args.config, env!("CONCLAVE_BUILD_COMMIT"))
-        .map_err(|error| explain(&error))
+    let commit = env!("CONCLAVE_BUILD_COMMIT");
+    let ended = match &args.key_stores {
+        Some(file) => conclave_server::run_with_key_stores(&args.config, commit, file),
+        None => conclave_server::run(&args.config, commit),
+    };
+    ended.map_err(|error| explain(&error))
 }
 
 fn check(app: &App, args: &ServerArgs) -> Result<(), CliError> {

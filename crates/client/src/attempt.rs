@@ -106,6 +106,10 @@ pub(crate) fn classify_status(
         Some(_) if status.code() == Code::Unavailable => {
             failed(printable_message(status), false, false)
         }
+        // Each node reaches a key store by itself, and the cluster does not store this refusal.
+        Some(name) if cause_of(status, &name) == Some(RefusalCause::KeyStoreFailing) => {
+            failed(printable_message(status), false, false)
+        }
         Some(name) => AttemptError::Final(service_error(status, name, endpoint, request_id)),
         None if status.source().is_some() || is_transport_error(status.code()) => {
             failed(format!("{CONNECTION_FAILED}: {}", root_cause(status)), true, false)

@@ -28,6 +28,10 @@ const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// A client hold lasts for minutes or hours, and each refused attempt leaves an audit entry.
 const HELD_BACKOFF_MAX: Duration = Duration::from_secs(4);
 
+/// A call ends with the round in which so many attempts have met a failing key store. Each of them
+/// leaves an audit entry, but behind a load balancer each may reach another node.
+const STORE_FAILURES_MAX: usize = 3;
+
 /// An attempt gets a fraction of the call's timeout, so that a hanging node leaves time for other
 /// nodes. The minimum gives a slow node time to respond.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -94,6 +98,8 @@ pub(crate) struct RetryState {
     /// The attempts of this round that failed on a certificate. If all attempts of a round did, the
     /// call gives up.
     permanent_in_round: usize,
+    /// The attempts at a node whose key store has failed.
+    store_failures: usize,
     repetition: Repetition,
     /// Whether the caller has another certificate to try, if a node has no record of this one.
     pub(crate) ends_if_unrecorded: bool,
@@ -124,6 +130,7 @@ impl RetryState {
             attempt_began: now,
             possibly_applied: false,
             permanent_in_round: 0,
+            store_failures: 0,
             repetition,
             ends_if_unrecorded: false,
             failures: Vec::new(),
@@ -263,6 +270,8 @@ impl RetryState {
     fn record_failure(&mut self, failed: FailedAttempt) {
         self.possibly_applied |= failed.possibly_applied;
         self.permanent_in_round += usize::from(failed.permanent);
+        self.store_failures +=
+            usize::from(failed.failure.cause() == Some(RefusalCause::KeyStoreFailing));
         if failed.possibly_applied || failed.failure.name.is_some() {
             self.first_sent.get_or_insert(self.attempt_began);
         }
@@ -292,6 +301,9 @@ impl RetryState {
         }
         let is_round_over = self.attempts.is_multiple_of(self.order.len());
         if is_round_over && self.failures.iter().any(|failure| self.is_reason_to_end(failure)) {
+            return None;
+        }
+        if is_round_over && self.store_failures >= STORE_FAILURES_MAX {
             return None;
         }
         if self.repetition == Repetition::SameNode {
@@ -413,6 +425,7 @@ mod tests {
                 attempt_began: now,
                 possibly_applied: false,
                 permanent_in_round: 0,
+                store_failures: 0,
                 repetition: Repetition::Failover,
                 ends_if_unrecorded: false,
                 failures: Vec::new(),

@@ -312,6 +312,8 @@ export type CreatedKey = {
   usage: string,
   origin: string,
   imported: boolean,
+  key_store: string | null,
+  key_store_objects: Array<StoreObject>,
   created_ms: number,
   deletion_ms: number | null,
   tags: Array<Pair>,
@@ -637,6 +639,8 @@ export type Key = {
   usage: string,
   origin: string,
   imported: boolean,
+  key_store: string | null,
+  key_store_objects: Array<StoreObject>,
   created_ms: number,
   deletion_ms: number | null,
   tags: Array<Pair>,
@@ -676,6 +680,8 @@ export type KeyDetails = {
   usage: string,
   origin: string,
   imported: boolean,
+  key_store: string | null,
+  key_store_objects: Array<StoreObject>,
   created_ms: number,
   deletion_ms: number | null,
   tags: Array<Pair>,
@@ -772,6 +778,8 @@ export type ListedKey = {
   usage: string,
   origin: string,
   imported: boolean,
+  key_store: string | null,
+  key_store_objects: Array<StoreObject>,
   created_ms: number,
   deletion_ms: number | null,
   tags: Array<Pair>,
@@ -1222,6 +1230,28 @@ export type Step = {
   lines: string,
 };
 
+/**
+ * An object in a key store.
+ */
+export type StoreObject = {
+  /**
+   * The name of the store, a dot, and the object's own name.
+   */
+  label: string,
+  /**
+   * 64 hex digits.
+   */
+  fingerprint: string,
+  /**
+   * Otherwise it is an HMAC secret.
+   */
+  is_pair: boolean,
+  /**
+   * What the token has claimed when the object came into use, such as `extractable`.
+   */
+  weaknesses: Array<string>,
+};
+
 export type StoredKey = {
   id: string,
   name: string,
@@ -1271,6 +1301,7 @@ export type Tombstone = {
   erased_by_ms: number | null,
   erasure: Erasure | null,
   outside: Array<string>,
+  key_store_objects: Array<StoreObject>,
   unswept_members: Array<string>,
   obstacles: Array<string>,
 };

@@ -39,7 +39,7 @@ mod symmetric;
 
 pub use asymmetric::{
     ber, ec, ecdh, ecdsa, ecdsa_signature, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap,
-    signature, x_wing,
+    signature, spki, x_wing,
 };
 pub use symmetric::{aead, digest, foreign_aead, gmac, hkdf, hmac, key_wrap, totp};
 

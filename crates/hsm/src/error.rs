@@ -73,6 +73,18 @@ pub enum HsmError {
         "the token still lists the key {label} after destroying it; remove the key with the vendor's tool"
     )]
     NotDestroyed { label: KeyLabel },
+    #[error(
+        "the token already has an object with the label {label}; `conclave hsm check` shows its fingerprint, and a further object needs another label"
+    )]
+    LabelTaken { label: KeyLabel },
+    #[error(
+        "the token cannot create {label}: {reason}; create it with the vendor's tool, as docs/reference/hsms.md describes"
+    )]
+    NotCreated { label: KeyLabel, reason: String },
+    #[error(
+        "the token has created {label}, but a key store cannot use it: {reason}. Remove it with the vendor's tool, or choose another label"
+    )]
+    CreatedUnfit { label: KeyLabel, reason: String },
     /// `leftover_id` is the hexadecimal `CKA_ID` of the new key, if its removal has failed.
     #[error(
         "the token does not find the new key {label} by its label, so a node could never destroy the key; {}choose an HSM from docs/reference/hsms.md", leftover_id.as_ref().map(|id| format!("remove the key with the CKA_ID {id}, and ")).unwrap_or_default()
@@ -145,6 +157,9 @@ impl HsmError {
             | Self::KeyAbsent { .. }
             | Self::KeyUnsuitable { .. }
             | Self::NotDestroyed { .. }
+            | Self::LabelTaken { .. }
+            | Self::NotCreated { .. }
+            | Self::CreatedUnfit { .. }
             | Self::LabelLost { .. }
             | Self::NotAuthentic { .. }
             | Self::Malformed { .. }

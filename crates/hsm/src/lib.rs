@@ -9,6 +9,8 @@
 //! cancelled, so a dedicated thread makes all calls, and the handle stays responsive. The thread
 //! reconnects after the loss of the session, the token or the whole HSM.
 //!
+//! [`store`] uses the objects of a key store, which is another token than the seal's.
+//!
 //! The crate does not know about domains, epochs or shares: the caller provides labels and
 //! associated data. The crate stores no key or PIN. Operators create tokens with the vendor's tools
 //! (`docs/guides/auto-unseal.md`).
@@ -25,6 +27,7 @@ mod pin;
 mod session;
 mod settings;
 mod status;
+pub mod store;
 mod worker;
 mod wrapped;
 mod wrapping;

@@ -6,16 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use conclave_crypto::Secret;
-use conclave_input::{Input, InputError, Limit, decode_verbatim};
+use conclave_input::{Input, InputError, PIN_FILE, decode_pin};
 use conclave_platform::Exposure;
 use zeroize::Zeroizing;
 
 /// The maximum length of a PIN, in bytes. The PIN of a cloud HSM is `user:password`.
 pub const PIN_LEN_MAX: usize = 255;
-
-/// Room for the longest PIN in UTF-16, with blank lines.
-const PIN_FILE_BYTES_MAX: usize = 1024;
-const PIN_FILE: Limit = Limit::new("a PIN file", PIN_FILE_BYTES_MAX);
 
 /// The environment variable with the directory of a systemd service's credentials.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
@@ -109,17 +105,9 @@ fn from_file(path: &Path) -> Result<PinReadings, PinError> {
         }
         other => PinError::TooLarge(other.to_string()),
     })?;
-    let decoded = decode_verbatim(&saved).map_err(|_| PinError::NotText)?;
-    let clean = decoded.trim_end_matches(['\r', '\n']);
-    let literal = str::from_utf8(&saved).map_or(clean, |text| {
-        let line = text.strip_suffix('\n').unwrap_or(text);
-        line.strip_suffix('\r').unwrap_or(line)
-    });
-    let has_mark = decoded.len() != saved.len();
-    let (likely, other) = if has_mark { (clean, literal) } else { (literal, clean) };
-    let other = if other == likely { clean.trim_ascii_end() } else { other };
-    let other = validate(other).ok().filter(|_| other != likely);
-    Ok(PinReadings { likely: validate(likely)?, other })
+    let pin = decode_pin(&saved).map_err(|_| PinError::NotText)?;
+    let other = pin.other.and_then(|other| validate(&other).ok());
+    Ok(PinReadings { likely: validate(&pin.likely)?, other })
 }
 
 fn validate(pin: &str) -> Result<Secret, PinError> {

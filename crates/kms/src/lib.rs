@@ -111,6 +111,20 @@ pub mod stored_keys {
     pub use crate::operations::stored_keys::CONTEXT_NAME;
 }
 
+/// Key stores: the HSMs and other KMSs without which their keys cannot be used.
+pub mod key_stores {
+    pub use crate::engine::reads::key_stores::read_key_stores;
+    pub use crate::engine::store_question::{
+        PinQuestion, PinTrial, StoreQuestion, Survey, SurveyQuestion, UseQuestion,
+    };
+    pub use crate::model::key_store::{
+        DeviceCall, DeviceError, DeviceInput, FINGERPRINT_MESSAGE, Fingerprint, KeyStore, Login,
+        ObjectFacts, ObjectInUse, ObjectLabel, SignMechanism, StoreName, StoreObject,
+        pair_fingerprint,
+    };
+    pub use crate::model::refusal::key_store::KeyStoreRefusal;
+}
+
 /// Workload identity: issuers of tokens, the trusts of roles, and temporary credentials.
 pub mod identity {
     pub use crate::model::identity::certificate::{CertificateChange, CertificateHolder};
@@ -168,7 +182,8 @@ pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
 pub use engine::context::{Caller, RequestContext};
 pub use engine::decide::{
-    Decision, decide, decide_blocking, find_access_key, is_authorized, may_refuse_credential,
+    Decision, decide, decide_blocking, decide_with_devices, find_access_key, is_authorized,
+    may_refuse_credential,
 };
 pub use engine::plan::{DecideError, Plan};
 pub use engine::reads::{ALIASES_MAX, GRANTS_MAX, migrated_grant_suffix};

@@ -117,6 +117,8 @@ pub enum Bug {
     SweepKeepsSegment,
     /// A sweep leaves the old files of the cache.
     SweepKeepsCache,
+    /// A request that has the answer of its device does not check the key store again.
+    StoreCheckSkipped,
 }
 
 thread_local! {

@@ -40,6 +40,12 @@ pub enum Exception {
     Throttling = 28,
     /// The node cannot tell whether the request has taken effect.
     OutcomeUnknown = 29,
+    CustomKeyStoreNameInUse = 30,
+    CustomKeyStoreInvalidState = 31,
+    CustomKeyStoreHasKeys = 32,
+    XksKeyAlreadyInUse = 33,
+    XksKeyNotFound = 34,
+    XksKeyInvalidConfiguration = 35,
 }
 
 impl Exception {
@@ -81,6 +87,12 @@ impl Exception {
             Self::KeyUnavailable => "KeyUnavailableException",
             Self::Throttling => "ThrottlingException",
             Self::OutcomeUnknown => "OutcomeUnknownException",
+            Self::CustomKeyStoreNameInUse => "CustomKeyStoreNameInUseException",
+            Self::CustomKeyStoreInvalidState => "CustomKeyStoreInvalidStateException",
+            Self::CustomKeyStoreHasKeys => "CustomKeyStoreHasCMKsException",
+            Self::XksKeyAlreadyInUse => "XksKeyAlreadyInUseException",
+            Self::XksKeyNotFound => "XksKeyNotFoundException",
+            Self::XksKeyInvalidConfiguration => "XksKeyInvalidConfigurationException",
         }
     }
 }

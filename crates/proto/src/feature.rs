@@ -138,6 +138,8 @@ define_features! {
     /// A policy names the version of a ciphertext's key. An older node would ignore such a Deny,
     /// and lacks the words for versions in a packed audit entry.
     KeyVersionConditions: 26, "the condition key conclave:KeyVersion";
+    /// A key needs an HSM or another KMS. An older node would use its material alone.
+    KeyStores: 26, "a key store";
 }
 
 impl Feature {

@@ -46,5 +46,11 @@ text_enum! {
         UnknownAttribute = "unknown-attribute",
         /// The state of the stored key, and not that of its parent, forbids the change.
         StoredKeyState = "stored-key-state",
+        /// This node gets no answer from the key's store. Another node may.
+        KeyStoreFailing = "key-store-failing",
+        /// The key's store is disconnected.
+        KeyStoreDisconnected = "key-store-disconnected",
+        /// The token refuses the PIN in the request.
+        WrongPin = "wrong-pin",
     }
 }

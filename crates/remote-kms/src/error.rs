@@ -16,3 +16,21 @@ impl KmsError {
         Self(text.to_string().chars().take(CHARS_MAX).map(shown).collect())
     }
 }
+
+/// Why a call with a key has failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CallError {
+    /// The KMS works, but refuses the credentials or this key.
+    #[error(transparent)]
+    Refused(KmsError),
+    /// The KMS is unreachable or overloaded, or the credentials are unavailable.
+    #[error(transparent)]
+    Failed(#[from] KmsError),
+}
+
+impl CallError {
+    pub(crate) fn into_reason(self) -> KmsError {
+        let (Self::Refused(reason) | Self::Failed(reason)) = self;
+        reason
+    }
+}

@@ -6,12 +6,15 @@
 //! address from an earlier DNS lookup. A successful check then proves that a restart would work, and
 //! replaced files take effect at once.
 //!
+//! A key store needs its KMS for every request, so [`MacClient`] keeps its connections.
+//!
 //! Credentials come only from the one source in [`KmsSettings`].
 
 mod aws;
 mod conclave;
 mod error;
 mod files;
+mod mac;
 mod remote;
 mod settings;
 #[cfg(test)]
@@ -19,7 +22,8 @@ mod tests;
 
 pub use aws::credentials::AwsCredentials;
 pub use conclave::needed_domains;
-pub use error::KmsError;
+pub use error::{CallError, KmsError};
+pub use mac::MacClient;
 pub use remote::RemoteKms;
 pub use settings::{
     AwsSettings, ConclaveSettings, CredentialSource, KmsSettings, Provider, ServiceUrl,

@@ -9,7 +9,7 @@ use conclave_transport::Resolver;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::aws::AwsSession;
-use crate::conclave::ConclaveSession;
+use crate::conclave::{ConclaveSession, Purpose};
 use crate::error::KmsError;
 use crate::settings::{KmsSettings, Provider};
 
@@ -96,7 +96,9 @@ impl RemoteKms {
     pub async fn refresh_needed_domains(&self) {
         let Provider::Conclave(settings) = &self.settings.provider else { return };
         let needed = run(&self.resolver, |resolver| async move {
-            let session = ConclaveSession::open(&self.settings.key, settings, &resolver).await?;
+            let session =
+                ConclaveSession::open(Purpose::Seal, &self.settings.key, settings, &resolver)
+                    .await?;
             self.note_expiry(&session);
             session.needed_domains().await
         });
@@ -131,7 +133,7 @@ impl RemoteKms {
                 (session.credential_names(), Session::Aws(Box::new(session)))
             }
             Provider::Conclave(settings) => {
-                let session = ConclaveSession::open(key, settings, resolver).await?;
+                let session = ConclaveSession::open(Purpose::Seal, key, settings, resolver).await?;
                 self.note_expiry(&session);
                 (session.credential_names(), Session::Conclave(Box::new(session)))
             }
@@ -181,7 +183,7 @@ impl Session {
     }
 }
 
-async fn run<T, F: Future<Output = Result<T, KmsError>>>(
+pub(crate) async fn run<T, F: Future<Output = Result<T, KmsError>>>(
     resolver: &Resolver,
     operation: impl Fn(Resolver) -> F,
 ) -> Result<T, KmsError> {

@@ -1,4 +1,4 @@
-//! The checked settings of a KMS. The server parses them from `[seal.kms]`.
+//! The checked settings of a KMS. The server parses them from `[seal.kms]` and `[key_stores.NAME]`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const URL_LEN_MAX: usize = 512;
 /// A key, and the way to its KMS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KmsSettings {
-    /// A symmetric key that only this node may use.
+    /// For a seal, a symmetric key that only this node may use. For a key store, an HMAC key.
     pub key: KmsKeyArn,
     /// The protocol, the address and the credentials.
     pub provider: Provider,

@@ -81,6 +81,11 @@ impl AccountTable {
         }
     }
 
+    /// The number of the further account with this name.
+    pub(crate) fn number_of(&self, name: &str) -> Option<u64> {
+        self.0.read().numbers.get(name).copied()
+    }
+
     /// The group of the further account with this number, if the account exists.
     pub(crate) fn group_of_number(&self, number: u64) -> Option<QuotaGroup> {
         let exists = self.0.read().numbers.values().any(|known| *known == number);

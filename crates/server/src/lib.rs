@@ -31,7 +31,7 @@
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
 //! | `logging`, `process_limits` | the log; the limits and signals of the process |
-//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table`, `account_table`, `archive_location`, `mount_guard` | the foundations |
+//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table`, `account_table`, `key_store_table`, `archive_location`, `mount_guard` | the foundations |
 //! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
 mod account_table;
@@ -55,6 +55,7 @@ mod hosted;
 mod issuer_table;
 mod issuers;
 mod key_journal;
+mod key_store_table;
 mod links;
 mod logging;
 mod membership;
@@ -126,7 +127,7 @@ use crate::rpc::xks_certificate::watch_xks_certificate;
 use crate::settings_watch::watch_settings;
 use crate::tasks::{Tasks, log_panics};
 
-pub use config::{Config, ConfigError, LogFormat, Warnings};
+pub use config::{Config, ConfigError, LogFormat, Warnings, read_key_stores_file};
 pub use config_check::{
     CheckedConfig, check_config, has_share_under_key_file, has_usable_certificate,
 };
@@ -144,6 +145,21 @@ pub fn run(path: &Path, commit: &'static str) -> Result<(), StartError> {
     run_with_self_tests(path, commit, &known_answers())
 }
 
+/// Like [`run`], with the key stores of the file `key_stores` in place of the node's own. The node of
+/// a restore drill has a generated configuration.
+///
+/// # Errors
+/// See [`run`].
+pub fn run_with_key_stores(
+    path: &Path,
+    commit: &'static str,
+    key_stores: &Path,
+) -> Result<(), StartError> {
+    let mut config = Config::load(path)?;
+    config.key_stores = read_key_stores_file(key_stores)?;
+    run_loaded(config, path, commit, &known_answers())
+}
+
 /// Like [`run`], with the given self-tests. Lets tests inject a failing self-test.
 ///
 /// # Errors
@@ -154,7 +170,15 @@ pub fn run_with_self_tests(
     commit: &'static str,
     self_tests: &[KnownAnswer],
 ) -> Result<(), StartError> {
-    let config = Config::load(path)?;
+    run_loaded(Config::load(path)?, path, commit, self_tests)
+}
+
+fn run_loaded(
+    config: Config,
+    path: &Path,
+    commit: &'static str,
+    self_tests: &[KnownAnswer],
+) -> Result<(), StartError> {
     let threads = config.worker_threads;
     let mut runtime = match threads {
         1 => Builder::new_current_thread(),

@@ -56,6 +56,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     let has_lower_threshold = hosted.seal().uncommitted_threshold().is_some();
     // Locks the seal, so the call must not be part of the expression below, which holds this lock.
     let kms_seal = hosted.kms_seal_status();
+    let key_stores = hosted.key_store_status();
     let configured_seal = &node.config.seal.id;
     let seal = hosted.seal().newest_seal().as_ref().unwrap_or(configured_seal).kind();
     let (disk_free_bytes, disk_size_bytes) = hosted.dir.disk_usage().unwrap_or_default();
@@ -145,6 +146,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         findings: node.findings.list(),
         hsm_status: hosted.auto_seals.hsm().map(HsmToken::status).unwrap_or_default(),
         kms_seal,
+        key_stores,
         retention_ms: node.config.backup.as_ref().map_or(0, |schedule| {
             schedule.retention_ms(hosted.roster().map_or(1, |roster| roster.voters().len()))
         }),
@@ -406,6 +408,7 @@ pub(crate) async fn fetch_member_status(
         report.followers.clear();
         report.end_dates.retain(|date| date.link.is_empty());
         report.kms_seal = None;
+        report.key_stores.clear();
         report.has_backup_schedule = false;
         report.activity = None;
         report.detail.insert_str(0, "unverified: ");
@@ -470,6 +473,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         journal_checked_start: report.journal_checked_start,
         hsm_status: report.hsm_status,
         kms_seal: report.kms_seal,
+        key_stores: report.key_stores,
         has_backup_schedule: report.has_backup_schedule,
         activity: report.activity,
         has_quorum: report.has_quorum,

@@ -108,11 +108,15 @@ pub enum Kind {
     StoredKeyName = 91,
     /// Counts how often a kind of right was taken away from one key, principal or role.
     Removals = 92,
+    /// An HSM or another KMS that some keys need, a child of its account.
+    KeyStore = 93,
+    /// Counts a key for its store, a child of the store.
+    KeyStoreKey = 94,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 44] = [
+    pub const ALL: [Kind; 46] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -157,6 +161,8 @@ impl Kind {
         Kind::StoredKey,
         Kind::StoredKeyName,
         Kind::Removals,
+        Kind::KeyStore,
+        Kind::KeyStoreKey,
     ];
 
     /// Whether records of this kind are stored unencrypted.

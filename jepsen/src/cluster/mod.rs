@@ -2,6 +2,7 @@
 
 mod delay;
 pub(crate) mod dns;
+pub(crate) mod key_store;
 pub(crate) mod network;
 mod node;
 pub(crate) mod topology;
@@ -67,9 +68,11 @@ impl Cluster {
             let regions = topology.regions();
             name_servers = Some(NameServers::start(records, &network, regions, root.path())?);
         }
+        let create_token = || key_store::Original::create(setup.conclave, root.path());
+        let token = setup.has_key_stores.then(create_token).transpose()?;
         let mut nodes = Vec::new();
         for index in 0..setup.nodes {
-            let mut node = Node::create(setup, root.path(), index, &network)?;
+            let mut node = Node::create(setup, root.path(), index, &network, token.as_ref())?;
             let region = topology.map(|it| REGIONS[it.region_of(index)].parse()).transpose()?;
             let issued =
                 ca.issue_node(&node.name.parse()?, region.as_ref(), &node.hosts, 29, yesterday())?;

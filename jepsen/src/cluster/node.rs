@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::dns::DnsRecords;
+use super::key_store::{self, Device, Original};
 use super::network::{Network, command_in};
 use super::topology::{Placement, REGIONS};
 use crate::system::retry;
@@ -52,6 +53,8 @@ pub(crate) struct Setup<'a> {
     /// `None`: all parties use addresses.
     pub(crate) dns: Option<&'a DnsRecords>,
     pub(crate) seal: Seal,
+    /// Whether the nodes' configuration has [`key_store::STORES`].
+    pub(crate) has_key_stores: bool,
     /// Whether [`Node::shift_clock`] works. libfaketime slows the nodes down.
     pub(crate) fake_clocks: bool,
     /// Log entries between two snapshots.
@@ -74,6 +77,8 @@ pub(crate) struct Node {
     pub(crate) may_exit: bool,
     /// Whether the current fault has changed the data directory, so that healing must replace the node.
     pub(crate) is_damaged: bool,
+    /// The token of the key stores.
+    pub(crate) device: Option<Device>,
     probe: SocketAddr,
     clock: Clock,
     hsm: Option<SoftHsm>,
@@ -91,6 +96,7 @@ impl Node {
         root: &Path,
         index: usize,
         network: &Network,
+        token: Option<&Original>,
     ) -> Result<Self> {
         let name = format!("n{}", index + 1);
         let dir = root.join(&name);
@@ -124,16 +130,21 @@ impl Node {
             config += &format!("zone = '{}-{name}'\n", REGIONS[topology.region_of(index)]);
         }
         let mut environment: Vec<(OsString, OsString)> = Vec::new();
-        let hsm = (setup.seal == Seal::Hsm).then(|| SoftHsm::create(&dir));
-        if let Some(hsm) = &hsm {
+        let hsm = (setup.seal == Seal::Hsm || token.is_some()).then(|| SoftHsm::create(&dir));
+        environment
+            .extend(hsm.iter().map(|it| ("SOFTHSM2_CONF".into(), it.configuration().into())));
+        if let Some(hsm) = hsm.as_ref().filter(|_| setup.seal == Seal::Hsm) {
             hsm.add_token(&name, PIN);
-            environment.push(("SOFTHSM2_CONF".into(), hsm.configuration().into()));
             environment.push(("PIN".into(), PIN.into()));
             config += &format!(
                 "seal.type = 'pkcs11'
                  seal.pkcs11 = {{ module = {:?}, token_label = '{name}', pin_env = 'PIN' }}\n",
                 softhsm::module()
             );
+        }
+        let device = token.map(|token| token.clone_into(&dir)).transpose()?;
+        if device.is_some() {
+            config += &key_store::settings();
         }
         fs::write(dir.join("conclave.toml"), config)?;
         let clock = Clock::create(dir.join("clock"))?;
@@ -156,6 +167,7 @@ impl Node {
             log,
             may_exit,
             is_damaged,
+            device,
             probe,
             clock,
             hsm,
@@ -274,6 +286,10 @@ impl Node {
         }
         self.disk.heal()?;
         self.may_exit = false;
+        // A disconnect ends the process of a store, maybe in the middle of its login.
+        if let Some(hsm) = self.hsm.as_ref().filter(|_| self.device.is_some()) {
+            hsm.repair_tokens();
+        }
         self.start()
     }
 

@@ -7,6 +7,7 @@ use porcupine_rs::CheckResult;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{AuditEntry, Call, Outcome};
+use crate::model::{INVALID_STATE, Op, Output};
 
 /// The result of a run. Only `Valid` passes.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -39,10 +40,26 @@ pub(crate) fn judge(history: &[Call], audit: &[AuditEntry]) -> Verdict {
     }
 }
 
+/// A run with key stores proves nothing unless its devices have answered, and its stores have come and gone.
+pub(crate) fn judge_coverage(history: &[Call]) -> Verdict {
+    let has = |is_wanted: fn(Op, &Output) -> bool| {
+        history.iter().any(|it| matches!(&it.outcome, Outcome::Ok(_, out) if is_wanted(it.op, out)))
+    };
+    let is_covered = has(|_, output| matches!(output, Output::Plaintext(_)))
+        && has(|op, output| op == Op::SetConnected { connected: true } && *output == Output::Done)
+        // This workload schedules no deletion, so only a disconnect gives this error.
+        && has(|_, output| matches!(output, Output::Refused(name) if name == INVALID_STATE));
+    match is_covered {
+        true => Verdict::Valid,
+        false => {
+            Verdict::Undecided("no decryption, no connect, or no use after a disconnect".into())
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Op, Output};
 
     const MOVE: Op = Op::MoveAlias { key: 1 };
 
@@ -81,6 +98,13 @@ mod tests {
             assert_eq!(accepted(calls(1), &[0, 1]), (true, true));
             assert_eq!(accepted(calls(0), &[0, 1]), (false, false));
         }
+    }
+
+    #[test]
+    fn both_judges_reject_a_use_after_a_disconnect() {
+        let disconnect = (Op::SetConnected { connected: false }, ok(0, Output::Done));
+        let calls = [disconnect, (Op::Encrypt, ok(1, Output::Target(0)))];
+        assert_eq!(accepted(calls, &[0, 1]), (false, false));
     }
 
     #[test]

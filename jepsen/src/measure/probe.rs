@@ -35,6 +35,7 @@ pub(crate) fn default_setup<'a>(conclave: &'a Path, logs: &'a Path) -> Setup<'a>
         ipv6: false,
         dns: None,
         seal: Seal::Hsm,
+        has_key_stores: false,
         fake_clocks: false,
         snapshot_entries: 20_000,
     }

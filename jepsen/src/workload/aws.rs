@@ -120,7 +120,9 @@ fn encode(object: &Object, op: Op, payload: &[u8]) -> Option<(&'static str, Valu
         Op::Decrypt { .. } => {
             ("Decrypt", json!({ "CiphertextBlob": BASE64_STANDARD.encode(payload) }))
         }
-        Op::Rotate { .. } | Op::Encrypt | Op::SetAccess { .. } => return None,
+        Op::Rotate { .. } | Op::Encrypt | Op::SetAccess { .. } | Op::SetConnected { .. } => {
+            return None;
+        }
     })
 }
 

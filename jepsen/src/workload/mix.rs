@@ -16,10 +16,12 @@ pub(crate) enum Workload {
     Revocation,
     /// Moving aliases and disabled keys against use and listings.
     Aliases,
-    /// All operations, while the operator removes and adds the last node. Needs four nodes or more.
+    /// The first four workloads, while the operator removes and adds the last node. Needs four nodes or more.
     Membership,
-    /// All operations, while the operator replaces the root key and the domain key.
+    /// The first four workloads, while the operator replaces the root key and the domain key.
     Rekeying,
+    /// Disconnected key stores and disabled keys against use, with slow devices.
+    KeyStores,
 }
 
 impl Workload {
@@ -35,7 +37,11 @@ impl Workload {
             (Self::Revocation, 30..38) => Op::SetDeletion { key, pending: rng.u8(..5) == 0 },
             (Self::Rotation, 2..4) | (Self::Aliases, 15..40) => Op::MoveAlias { key },
             (Self::Aliases, 40..60) => Op::List,
-            (Self::Rotation | Self::Revocation | Self::Aliases, _) => Op::Encrypt,
+            // A connect starts a process at each voter, so it is rare, and a disconnect is rarer still.
+            (Self::KeyStores, ..6) => Op::SetConnected { connected: permits },
+            (Self::KeyStores, 6..12) => Op::SetEnabled { key, enabled: rng.u8(..5) > 0 },
+            (Self::KeyStores, 12..16) => Op::Read { key },
+            (Self::Rotation | Self::Revocation | Self::Aliases | Self::KeyStores, _) => Op::Encrypt,
             (Self::Membership | Self::Rekeying, _) => {
                 [Self::Register, Self::Rotation, Self::Revocation, Self::Aliases][rng.usize(..4)]
                     .draw(rng)

@@ -21,6 +21,7 @@ pub(crate) use self::aws::dial;
 pub(crate) use self::mix::Workload;
 use self::object::{Object, turn_off_deletion_protection};
 pub(crate) use self::operator::Procedure;
+use crate::cluster::key_store::{STORES, stall_once};
 use crate::cluster::{ADMIN, Cluster, pinned};
 use crate::history::{Call, Outcome, now_ns, request_id};
 use crate::model::Op;
@@ -65,7 +66,12 @@ impl Clients {
     pub(crate) fn start(cluster: &Cluster, workload: Workload, rng: &mut Rng) -> Result<Self> {
         let admin = cluster.client(ADMIN)?;
         block_on(turn_off_deletion_protection(&admin))?;
-        let objects = (0..OBJECTS).map(|number| block_on(Object::create(cluster, &admin, number)));
+        let stores = match workload {
+            Workload::KeyStores => STORES.map(Some).into(),
+            _ => vec![None; OBJECTS],
+        };
+        let create = |(number, store)| block_on(Object::create(cluster, &admin, number, store));
+        let objects = stores.into_iter().enumerate().map(create);
         let shared =
             Arc::new(Shared { objects: objects.collect::<Result<_>>()?, ..Shared::default() });
         let mut tasks = JoinSet::new();
@@ -79,6 +85,15 @@ impl Clients {
         }
         for node in 0..cluster.nodes.len() {
             tasks.spawn(Worker::new(cluster, CLIENTS + 1 + node, Some(node), &shared)?.witness());
+        }
+        let devices: Vec<_> = cluster.nodes.iter().filter_map(|node| node.device.clone()).collect();
+        if !devices.is_empty() {
+            let shared = shared.clone();
+            tasks.spawn_blocking(move || {
+                while !shared.is_stopping.load(Relaxed) {
+                    stall_once(&devices).expect("the tokens outlive the clients");
+                }
+            });
         }
         Ok(Self { shared, tasks })
     }
@@ -102,7 +117,7 @@ impl Clients {
         for node in 0..cluster.members {
             let mut worker = Worker::new(cluster, CLIENTS, Some(node), &self.shared)?;
             let write = Op::Write { key: 0, value: self.shared.next_number.load(Relaxed) };
-            retry(|| block_on(worker.call(node, write, None)))
+            retry(|| block_on(worker.call(node % self.shared.objects.len(), write, None)))
                 .with_context(|| format!("{} commits nothing", cluster.nodes[node].name))?;
         }
         Ok(())
@@ -118,7 +133,7 @@ impl Clients {
     pub(crate) fn read_back(&self, cluster: &Cluster) -> Result<()> {
         for node in (0..cluster.members).map(Some) {
             let mut worker = Worker::new(cluster, CLIENTS, node, &self.shared)?;
-            for object in 0..OBJECTS {
+            for object in 0..self.shared.objects.len() {
                 for op in [Op::Read { key: 0 }, Op::Read { key: 1 }, Op::List, Op::Encrypt] {
                     retry(|| block_on(worker.call(object, op, None)))?;
                 }
@@ -173,7 +188,7 @@ impl Worker {
             }
             let _calling = shared.calling.read().await;
             let step = (self.shared.answered.load(Relaxed) / CALLS_PER_STEP) as usize;
-            let object = (step + rng.usize(..HOT_OBJECTS)) % OBJECTS;
+            let object = (step + rng.usize(..HOT_OBJECTS)) % shared.objects.len();
             let op = workload.draw(&mut rng);
             let decryption = match op == Op::Encrypt && rng.bool() {
                 true => {
@@ -248,9 +263,9 @@ impl Worker {
 fn observation_of(change: Op) -> Option<Op> {
     match change {
         Op::MoveAlias { .. } => Some(Op::List),
-        Op::SetEnabled { enabled: false, .. } | Op::SetAccess { allowed: false } => {
-            Some(Op::Encrypt)
-        }
+        Op::SetEnabled { enabled: false, .. }
+        | Op::SetAccess { allowed: false }
+        | Op::SetConnected { connected: false } => Some(Op::Encrypt),
         _ => None,
     }
 }

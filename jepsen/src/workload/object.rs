@@ -6,13 +6,16 @@ use conclave_proto::v1;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::Cluster;
+use crate::cluster::key_store::STORE_PIN;
 use crate::history::Outcome;
-use crate::model::{Op, Output};
+use crate::model::{Op, Output, is_device_failure};
 
 pub(super) struct Object {
     pub(super) keys: Vec<String>,
     pub(super) alias: String,
     pub(super) principal: String,
+    /// The name of the keys' store. Empty for ordinary keys.
+    store: String,
     /// A client with the certificate of `principal`.
     pub(super) user: Client,
     /// All acknowledged ciphertexts, each with the operation that decrypts the ciphertext.
@@ -21,12 +24,22 @@ pub(super) struct Object {
 
 impl Object {
     /// Creates the records in the initial state of the model.
-    pub(super) async fn create(cluster: &Cluster, admin: &Client, number: usize) -> Result<Self> {
+    pub(super) async fn create(
+        cluster: &Cluster,
+        admin: &Client,
+        number: usize,
+        store: Option<&str>,
+    ) -> Result<Self> {
         let (alias, principal) = (format!("alias/object-{number}"), format!("user-{number}"));
+        let mut template =
+            v1::CreateKeyRequest { description: "0".to_owned(), ..Default::default() };
+        if let Some(store) = store {
+            template.origin = "AWS_CLOUDHSM".to_owned();
+            template.custom_key_store_id = connect_new_store(admin, store).await?;
+        }
         let mut keys = Vec::new();
         for alias in [alias.clone(), String::new()] {
-            let request =
-                v1::CreateKeyRequest { alias, description: "0".to_owned(), ..Default::default() };
+            let request = v1::CreateKeyRequest { alias, ..template.clone() };
             keys.push(
                 admin.create_key(request).await?.value.key_metadata.context("no key")?.key_id,
             );
@@ -36,7 +49,8 @@ impl Object {
         admin
             .create_principal(v1::CreatePrincipalRequest { name, roles, ..Default::default() })
             .await?;
-        Ok(Self { keys, alias, principal, user, ciphertexts: Mutex::default() })
+        let store = store.unwrap_or_default().to_owned();
+        Ok(Self { keys, alias, principal, store, user, ciphertexts: Mutex::default() })
     }
 
     pub(super) fn ciphertexts(&self) -> MutexGuard<'_, Vec<(Op, Vec<u8>)>> {
@@ -142,8 +156,31 @@ impl Object {
             Op::SetAccess { allowed } => {
                 done(client.set_principal_roles(set_access(&self.principal, allowed)).await?)
             }
+            Op::SetConnected { connected: true } => {
+                let request =
+                    v1::ConnectCustomKeyStoreRequest { custom_key_store_id: self.store.clone() };
+                done(client.connect_custom_key_store(request).await?)
+            }
+            Op::SetConnected { connected: false } => {
+                let request =
+                    v1::DisconnectCustomKeyStoreRequest { custom_key_store_id: self.store.clone() };
+                done(client.disconnect_custom_key_store(request).await?)
+            }
         })
     }
+}
+
+/// Returns the id of the store.
+async fn connect_new_store(admin: &Client, name: &str) -> Result<String> {
+    let request = v1::CreateCustomKeyStoreRequest {
+        custom_key_store_name: name.to_owned(),
+        key_store_password: STORE_PIN.to_owned(),
+        ..Default::default()
+    };
+    let id = admin.create_custom_key_store(request).await?.value.custom_key_store_id;
+    let request = v1::ConnectCustomKeyStoreRequest { custom_key_store_id: id.clone() };
+    admin.connect_custom_key_store(request).await?;
+    Ok(id)
 }
 
 fn set_access(name: &str, allowed: bool) -> v1::SetPrincipalRolesRequest {
@@ -166,5 +203,8 @@ pub(super) fn plaintext_number(plaintext: &[u8]) -> Option<u64> {
 
 /// An answer without a revision gets revision 0, which the first judge finds in no audit log.
 pub(super) fn decided(revision: Option<conclave_client::Revision>, output: Output) -> Outcome {
-    Outcome::Ok(revision.map_or((0, 0), |at| (at.log_index, at.position)), output)
+    match output {
+        Output::Refused(error) if is_device_failure(&error) => Outcome::Fail(error),
+        _ => Outcome::Ok(revision.map_or((0, 0), |at| (at.log_index, at.position)), output),
+    }
 }

@@ -80,6 +80,11 @@ COMPANIONS: dict[str, list[Settings]] = {
         {"seal.pkcs11.token_label": "n1", "seal.pkcs11.token_serial": "01", "seal.pkcs11.slot": 0},
         {"seal.pkcs11.pin_env": "PIN", "seal.pkcs11.pin_file": "pin", "seal.pkcs11.pin_credential": "pin"},
     ],
+    "key_stores.main.": [
+        {"key_stores.main.module": "/bin/sh"},
+        {"key_stores.main.token_label": "prod", "key_stores.main.token_serial": "01", "key_stores.main.slot": 1},
+    ],
+    "key_stores.partner.": [{f"key_stores.partner.{name}": value} for name, value in CONCLAVE_KMS.items()],
     "api.": [{"api.advertise": "127.0.0.1:7400"}],
     "peer.": [{"peer.advertise": "127.0.0.1:7401"}],
     "probe.": [{"probe.listen": "127.0.0.1:7402"}],

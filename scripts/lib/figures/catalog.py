@@ -57,6 +57,7 @@ TABLES = {
     "xks": Tables("measure/xks"),
     "kmip": Tables("measure/kmip"),
     "pkcs11": Tables("measure/pkcs11"),
+    "key-stores": Tables("measure/key-stores"),
     "key-journal": Tables("measure/key-journal"),
     "failover": Tables("soak/failover", ("limits",)),
     "distance": Tables("soak/distance", ("limits", "nodes", "far nodes"), worst_by="round trip, ms"),

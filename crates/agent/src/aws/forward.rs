@@ -16,6 +16,7 @@ use tonic::Code;
 
 use super::entrance::Admission;
 use super::routes::Routes;
+use crate::cluster::is_store_failure;
 use crate::net::HttpHandler;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,6 +95,9 @@ fn server_error(error: &ClientError) -> AwsError {
     let (status, name) = match error {
         ClientError::OutcomeUnknown { .. } => {
             (StatusCode::GATEWAY_TIMEOUT, Exception::OutcomeUnknown.name())
+        }
+        _ if is_store_failure(error) => {
+            (StatusCode::SERVICE_UNAVAILABLE, Exception::KeyUnavailable.name())
         }
         _ => (StatusCode::SERVICE_UNAVAILABLE, Exception::Unspecified.name()),
     };

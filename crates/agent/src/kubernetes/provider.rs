@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_kms::Exception;
-use conclave_kms::ciphertext::{Envelope, Header};
+use conclave_kms::ciphertext::{Envelope, Header, SALT_LEN};
 use conclave_proto::v1;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
@@ -21,8 +21,10 @@ const SEED: &str = "seed";
 const HEALTH_CHECK: &str = "health-check";
 /// How long a failed check counts. An unhealthy API server asks at this interval.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
-/// Kubernetes stores a ciphertext of at most 1,024 bytes, and Conclave adds 64.
-const PLAINTEXT_BYTES_MAX: usize = 960;
+/// The longest ciphertext that Kubernetes stores.
+const CIPHERTEXT_BYTES_MAX: usize = 1_024;
+/// An ordinary key adds 64 bytes, and a key of a store also its salt.
+const PLAINTEXT_BYTES_MAX: usize = CIPHERTEXT_BYTES_MAX - 64;
 
 /// Encrypts and decrypts the seeds of an API server under one key.
 #[derive(Clone)]
@@ -170,6 +172,12 @@ impl KeyManagementService for Provider {
             )));
         }
         let (header, ciphertext) = self.encrypt_for(SEED, plaintext).await.map_err(to_status)?;
+        if ciphertext.len() > CIPHERTEXT_BYTES_MAX {
+            return Err(Status::invalid_argument(format!(
+                "under a key of a key store, the plaintext may have {} bytes",
+                PLAINTEXT_BYTES_MAX - SALT_LEN
+            )));
+        }
         // The API server discards a seed whose key id differs from the key id of `Status`.
         self.last_check
             .lock()
@@ -210,12 +218,12 @@ fn context(purpose: &str) -> BTreeMap<String, String> {
 
 fn to_status(error: CallError) -> Status {
     let code = match error {
-        CallError::Unavailable(_) => Code::Unavailable,
+        _ if error.is_outage() => Code::Unavailable,
         _ if error.is(Exception::AccessDenied) => Code::PermissionDenied,
         _ if error.is(Exception::InvalidCiphertext) || error.is(Exception::IncorrectKey) => {
             Code::InvalidArgument
         }
-        CallError::Refused { .. } => Code::FailedPrecondition,
+        _ => Code::FailedPrecondition,
     };
     Status::new(code, error.to_string())
 }

@@ -33,9 +33,7 @@ impl From<WireError> for Failure {
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
-        let is_outage =
-            matches!(error, CallError::Unavailable(_)) || error.is(Exception::KeyUnavailable);
-        if is_outage {
+        if error.is_outage() {
             return Self::new(CKR_DEVICE_ERROR, format!("{error} (see `conclave status`)"));
         }
         if error.is(Exception::InvalidCiphertext) {

@@ -4,6 +4,7 @@
 mod common;
 mod encryption;
 mod import;
+mod key_stores;
 mod keys;
 mod kmip;
 mod kubernetes;

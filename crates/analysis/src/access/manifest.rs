@@ -11,6 +11,7 @@ use std::{
 use conclave_kms::{
     KeyId,
     access::{Role, Settings},
+    key_stores::{ObjectLabel, StoreName},
     residency::{Regions, ResidencyRefusal, Rules},
 };
 use conclave_pki::RegionName;
@@ -55,6 +56,10 @@ pub struct KeyTable {
     /// Somebody knows the material of an imported key, so the files must accept the key explicitly.
     pub imported: bool,
     pub multi_region: bool,
+    /// The name of the key store that every use needs.
+    pub hsm: Option<String>,
+    /// The key's own object in that store: a pair, or a secret for this key alone.
+    pub hsm_key: Option<String>,
     /// The other domains that must have a copy.
     pub replicas: BTreeSet<String>,
     /// The id of a key that another domain has replicated to this domain.
@@ -95,6 +100,32 @@ impl Manifest {
 }
 
 impl KeyTable {
+    /// Checks the fields of a key in a store, and completes `hsm_key` to a whole label.
+    pub fn parse_store(&mut self) -> Result<(), String> {
+        let Some(name) = &self.hsm else {
+            return match self.hsm_key {
+                Some(_) => Err("`hsm_key` needs `hsm`, the name of the key store".to_owned()),
+                None => Ok(()),
+            };
+        };
+        let store = StoreName::parse(name).map_err(|refusal| refusal.to_string())?;
+        if self.imported || self.multi_region {
+            return Err("a key with `hsm` can be neither imported nor multi-region".to_owned());
+        }
+        let is_symmetric = self.spec.as_deref().is_none_or(|spec| spec == "SYMMETRIC_DEFAULT");
+        match &mut self.hsm_key {
+            Some(object) => {
+                let label = ObjectLabel::parse_in(&store, object);
+                *object = label.map_err(|refusal| refusal.to_string())?.to_string();
+            }
+            None if is_symmetric => {}
+            None => {
+                return Err("this `spec` needs `hsm_key`, the name of a pair in the store".into());
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the fields of a multi-region key, and reduces `replica_of` to a key id.
     pub fn parse_copies(&mut self) -> Result<(), String> {
         for name in &self.replicas {

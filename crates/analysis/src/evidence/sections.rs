@@ -150,6 +150,7 @@ impl Evidence<'_> {
             "The first keys by name".clone_into(&mut tables[0].title);
             tables.insert(0, self.inventory.to_overview());
         }
+        tables.extend(self.inventory.to_store_table());
         Chapter { title: title::KEYS, summary, command: "key inventory", tables }
     }
 

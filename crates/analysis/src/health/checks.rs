@@ -18,6 +18,7 @@ use super::clocks::check_clocks;
 use super::code::Code;
 use super::findings;
 use super::journal;
+use super::key_stores::{self, check_key_stores};
 use super::kms_seals::{check_kms_seals, kms_failure};
 use super::nodes::check_nodes;
 use super::placement::check_placement;
@@ -135,10 +136,14 @@ pub fn run_checks_with(
     let is_journal_on = journal::of(&seen.status).is_some_and(journal::is_on);
     let of_journal = Some(run((findings::JOURNAL, check_journal)));
     let of_journal = of_journal.filter(|(_, found)| is_journal_on || !found.is_empty());
+    let of_stores =
+        run((key_stores::CHECK, |seen, all| all.extend(check_key_stores(&seen.status))));
+    let shows_stores = key_stores::is_in_use(&seen.status) || !of_stores.1.is_empty();
     CHECKS
         .map(run)
         .into_iter()
         .chain(of_journal)
+        .chain(shows_stores.then_some(of_stores))
         .chain(optional)
         .chain(check_quotas(&seen.status))
         .collect()

@@ -61,6 +61,8 @@ codes! {
     KmsCredentialsOnDataDisk = "kms-credentials-on-data-disk",
     KmsSealCircle = "kms-seal-circle",
     KmsCertificateExpiry = "kms-certificate-expiry",
+    KeyStoreDisconnected = "key-store-disconnected",
+    KeyStoreSingleLoss = "key-store-single-loss",
     BackupMissing = "backup-missing",
     BackupOld = "backup-old",
     BackupLacksKey = "backup-lacks-key",

@@ -5,6 +5,7 @@ use conclave_proto::v1::{Finding, FindingKind, StatusResponse};
 
 use super::advice::FENCE_ADVICE;
 use super::calendar::Calendar;
+use super::key_stores;
 use super::problem::{Problem, Severity, runbook};
 
 /// The check of the links to other domains.
@@ -146,6 +147,26 @@ fn meaning(kind: FindingKind) -> Meaning {
             ERASURE,
             "reports that the erasure of destroyed keys is delayed",
             "remove any obstacle, and the erasure goes on by itself. `conclave key tombstone KEY` shows the date and the obstacles of a key",
+        ),
+        FindingKind::KeyStoreFailing => failure(
+            key_stores::CHECK,
+            "cannot use a key store",
+            "repair the HSM, the way to it, or the node's section in `[key_stores]`. After a change of the PIN, run `conclave hsm connect NAME --pin-file FILE`. Other keys are not affected",
+        ),
+        FindingKind::KeyStoreObjectUnusable => failure(
+            key_stores::CHECK,
+            "cannot use some objects of a key store",
+            "`conclave status` names them. Copy each from an HSM that has it, or from the HSM's backup; a new object with the same label does not help",
+        ),
+        FindingKind::KeyStoreObjectWeak => warning(
+            key_stores::CHECK,
+            "has modifiable or extractable objects in a key store",
+            "restrict them with the vendor's tool, or move the keys to objects from `conclave hsm create-key`",
+        ),
+        FindingKind::KeyStoreEntangled => warning(
+            key_stores::CHECK,
+            "has a key store that is not independent of this domain",
+            "keep the store's token apart from the node's seal, and use no domain as a store that needs this one; see docs/guides/hsm-keys.md",
         ),
         FindingKind::TlsFilesRefused => failure(
             "certificates",

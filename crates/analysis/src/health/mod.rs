@@ -11,6 +11,7 @@ mod code;
 mod domain_id;
 mod findings;
 pub mod journal;
+mod key_stores;
 mod kms_seals;
 mod nodes;
 mod people;

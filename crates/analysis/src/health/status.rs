@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{recovery_key, restart_readiness};
+use crate::key_stores::{self, StoreSummary};
 use crate::text::{utc, utc_secs};
 
 /// An empty node cannot know whether it is new or has lost its disk.
@@ -70,6 +71,7 @@ pub fn status_json(status: &StatusResponse) -> Value {
         "feature_level": status.feature_level,
         "audit_verifier_key": status.audit_verifier_key,
         "nodes": status.nodes.iter().map(node_json).collect::<Vec<_>>(),
+        "key_stores": StoreSummary::list(&status.nodes),
         "drill": status.drill.as_ref().map(|drill| &drill.id),
         "placement": PlacementJson::of(status),
         "clients_held_since": status.clients_held_since_ms.map(utc),
@@ -115,6 +117,7 @@ pub fn node_json(node: &NodeStatus) -> Value {
         "kms_seal": node.kms_seal.as_ref().map(|it| {
             json!({ "key_arn": it.key_arn, "problem": Some(&it.problem).filter(|text| !text.is_empty()) })
         }),
+        "key_stores": node.key_stores.iter().map(key_stores::status_json).collect::<Vec<_>>(),
         "applied_index": node.applied_index,
         "audit_size": node.audit_size,
         "audit_head": node.audit_head,

@@ -13,6 +13,7 @@ mod disaster_advice;
 mod domain_id;
 mod folder_check;
 mod history;
+mod key_stores;
 mod key_versions;
 mod month;
 mod one_call;

@@ -11,11 +11,12 @@ use super::holdings::Holding;
 use super::keys::Pin;
 
 /// The statements that hold for every report, whatever its verdict.
-pub const LIMITS: [&str; 5] = [
+pub const LIMITS: [&str; 6] = [
     "A region is a claim of the CA, of the approving operators or of a drill's caller. No cryptography proves a location.",
     "Operator shares open a backup or a copy of a disk anywhere, without an entry in this log.",
     "The report ends at the checkpoint. Later entries, and histories that a recovery has split off, are not covered.",
     "Callers get plaintexts, data keys and stored keys wherever they are, and imported material has copies outside Conclave.",
+    "The private key of a pair in a key store is wherever that HSM and its copies are. Allowed regions and pins (promise P7) do not cover it.",
     "Every machine that had the root key can sign a false log. Compare with a checkpoint that you keep elsewhere (--expect).",
 ];
 

@@ -23,6 +23,7 @@ use conclave_audit::VerifierKey;
 use conclave_client::settings::{self, variables};
 use conclave_client::{Client, Endpoint, EndpointFailure, SessionConfig};
 use conclave_pki::{TlsFiles, TlsMaterial, TrustedCas, domain::DomainId};
+use conclave_proto::RefusalCause;
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
@@ -490,7 +491,10 @@ fn warn_once(spinners: &MultiProgress, failure: &EndpointFailure, timeout: Durat
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
         let seconds = timeout.as_secs();
-        let warning = format!("warning: {failure}\nRetrying for up to {seconds} s (--timeout).");
+        let warning = match failure.cause() {
+            Some(RefusalCause::KeyStoreFailing) => format!("warning: {failure}\nRetrying."),
+            _ => format!("warning: {failure}\nRetrying for up to {seconds} s (--timeout)."),
+        };
         let _ = spinners.suspend(|| writeln!(stderr(), "{warning}"));
     });
 }

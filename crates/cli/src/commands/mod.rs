@@ -17,7 +17,6 @@ pub(crate) mod doctor;
 pub(crate) mod domain;
 pub(crate) mod drill;
 pub(crate) mod grant;
-#[cfg(target_os = "linux")]
 pub(crate) mod hsm;
 pub(crate) mod identity;
 pub(crate) mod issue;
@@ -37,5 +36,6 @@ pub(crate) mod scope;
 pub(crate) mod service;
 pub(crate) mod standby;
 pub(crate) mod status;
+mod status_of_stores;
 pub(crate) mod stored_key;
 pub(crate) mod upgrade;

@@ -30,6 +30,7 @@ use serde_json::{Value, json};
 use crate::commands::operator::shares::parse_share;
 use crate::{
     app::App,
+    commands::hsm::node_checks::check_new_nodes,
     commands::operator::approvals::{self, ApprovalArgs, Hours, RegionArgs},
     commands::operator::deal::{self, DealArgs},
     commands::status::{describe_partial, members, node_json, nodes_table, state},
@@ -437,10 +438,14 @@ async fn create_join_token(
 }
 
 async fn add(app: &App, client: &Client, request: AddNodesRequest) -> Result<(), CliError> {
+    let names: Vec<String> = request.nodes.iter().map(|node| node.name.clone()).collect();
     let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
     let nodes = &app.wait("opening", await_opening(client, reply.value.nodes.clone())).await;
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     warn_of_needed_nodes(app, client, &reply.endpoint).await;
+    for warning in app.wait("checking the key stores", check_new_nodes(client, &names)).await {
+        app.report_warning(&warning);
+    }
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
         for partial in nodes.iter().filter_map(describe_partial) {

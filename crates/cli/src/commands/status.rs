@@ -16,19 +16,21 @@ use conclave_analysis::health::{
     account_status_json, advise_sealed, cause_of, expiry, explain_no_quorum, fence,
     find_outdated_reporter, has_quorum, is_current, recovery_key, restart_readiness, status_json,
 };
+use conclave_analysis::key_stores::listed_json;
 use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
 use conclave_kms::Scope;
 use conclave_pki::NodeName;
 use conclave_proto::v1::{
-    Finding, FindingKind, NodeStatus, SealedCause, StatusRequest, StatusResponse,
+    CustomKeyStoresListEntry, Finding, FindingKind, NodeStatus, SealedCause, StatusRequest,
+    StatusResponse,
 };
 use conclave_proto::{Feature, NodeState};
 use serde_json::json;
 
 use crate::{
     app::App,
-    commands::placement::current_goal_line,
+    commands::{placement::current_goal_line, status_of_stores},
     error::CliError,
     output::{lines, or_dash, printable, table},
     time::utc,
@@ -63,7 +65,13 @@ pub(crate) async fn fetch_and_show(
     local_only: bool,
 ) -> Result<(StatusResponse, bool), CliError> {
     let (status, is_proven) = fetch(app, client, local_only).await?;
-    show(app, &status, is_proven)?;
+    let account = CallerAccount::of(&status);
+    if account.is_further() {
+        let stores = status_of_stores::list_own(&app.client_without_request_id()?, &status).await;
+        show_to_account(app, &status, is_proven, &account, stores.as_deref())?;
+    } else {
+        show(app, &status, is_proven)?;
+    }
     Ok((status, is_proven))
 }
 
@@ -112,10 +120,6 @@ pub(crate) async fn current_status(app: &App, client: &Client) -> Result<StatusR
 }
 
 fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliError> {
-    let account = CallerAccount::of(status);
-    if account.is_further() {
-        return show_to_account(app, status, is_proven, &account);
-    }
     let mut json = status_json(status);
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
@@ -167,7 +171,8 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         }
         writeln!(out, "{}", nodes_table(&status.nodes))?;
         let sealed = status.nodes.iter().filter(|_| status.initialized).filter_map(hint);
-        sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))
+        sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))?;
+        status_of_stores::write_all(out, &status.nodes)
     })
 }
 
@@ -177,9 +182,11 @@ fn show_to_account(
     status: &StatusResponse,
     is_proven: bool,
     account: &CallerAccount,
+    stores: Option<&[CustomKeyStoresListEntry]>,
 ) -> Result<(), CliError> {
     let mut json = account_status_json(status);
     json["proven"] = json!(is_proven);
+    json["key_stores"] = json!(stores.map(|all| Vec::from_iter(all.iter().map(listed_json))));
     account.add_to(&mut json);
     let text = lines([
         ("account", account.label().unwrap_or_default()),
@@ -205,7 +212,8 @@ fn show_to_account(
                 "Your account has been suspended since {since}; ask the domain's operators.\n"
             )?;
         }
-        writeln!(out, "{}", table(["NODE", "ROLE", "STATE", "REGION", "API"], rows))
+        writeln!(out, "{}", table(["NODE", "ROLE", "STATE", "REGION", "API"], rows))?;
+        status_of_stores::write_own(out, stores.unwrap_or_default())
     })
 }
 

@@ -10,6 +10,7 @@
 //! 6. Create a principal for each role, and a principal with all roles.
 //! 7. Turn off the deletion protection.
 //! 8. Create the further accounts.
+//! 9. Connect the key store.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -120,6 +121,9 @@ pub(super) async fn initialize_cluster(
     operator.put_access_settings(v1::PutAccessSettingsRequest { settings }).await?;
     for account in &topology.further_accounts {
         account.create(&operator, |name| client(layout, name)).await?;
+    }
+    if let Some(store) = &layout.key_store {
+        store.connect(&client(layout, "key-administrator")?).await?;
     }
     shares.truncate(OPERATOR_THRESHOLD as usize);
     Ok(Operators { client: operator, domain_id: prepared.domain_id, shares })

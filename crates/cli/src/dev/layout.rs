@@ -16,6 +16,7 @@ use conclave_seal::FileKey;
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::key_store::DevKeyStore;
 use super::ports::Ports;
 use super::shell::{ENV_FILE, Environment, file_error};
 use super::softhsm::SoftHsm;
@@ -56,6 +57,7 @@ pub(super) struct NodePlan {
 /// The paths of a development cluster. Client files stay in `staging` until the cluster is ready.
 pub(super) struct Layout {
     pub(super) nodes: Vec<NodePlan>,
+    pub(super) key_store: Option<DevKeyStore>,
     dir: PathBuf,
     staging: PathBuf,
     issuer: CertificateAuthority,
@@ -132,6 +134,7 @@ impl Layout {
         }
         Ok(Self {
             nodes: plans,
+            key_store: None,
             dir,
             staging,
             issuer,
@@ -149,6 +152,16 @@ impl Layout {
             write_private(&node.config.with_file_name("seal.key"), key.as_bytes())?;
         }
         self.extend_configurations("\n[seal]\ntype = \"file\"\n")
+    }
+
+    /// Names the store in every node's configuration. The nodes with a seal's token see it already.
+    pub(super) fn add_key_store(&mut self, store: DevKeyStore) -> Result<(), CliError> {
+        for node in &mut self.nodes {
+            node.env.entry("SOFTHSM2_CONF").or_insert_with(|| store.softhsm2_conf.clone());
+        }
+        self.extend_configurations(&store.section())?;
+        self.key_store = Some(store);
+        Ok(())
     }
 
     /// Issues a further certificate, and writes `pki/NAME.env`, which makes a shell use it.
@@ -313,6 +326,9 @@ impl Layout {
         let sigv4 = self.nodes.iter().map(|node| Some(format!("https://{}", node.sigv4.as_ref()?)));
         if let Some(endpoints) = sigv4.collect::<Option<Vec<_>>>() {
             variables.push(("CONCLAVE_SIGV4_ENDPOINTS", endpoints.join(",")));
+        }
+        if let Some(store) = &self.key_store {
+            variables.push(("SOFTHSM2_CONF", store.softhsm2_conf.display().to_string()));
         }
         Environment { set: variables.into_iter().collect(), unset: &[] }
     }

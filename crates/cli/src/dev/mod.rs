@@ -11,6 +11,7 @@ mod agent;
 mod console;
 mod exec;
 mod init;
+mod key_store;
 mod layout;
 mod linked;
 mod nodes;
@@ -30,6 +31,7 @@ use futures::future::{Either, join_all, try_join_all};
 
 use self::agent::{DevAgent, DevAgentArgs};
 use self::exec::SignalCodes;
+use self::key_store::DevKeyStore;
 use self::layout::Layout;
 use self::nodes::Nodes;
 use self::shell::{Directory, Environment};
@@ -64,6 +66,9 @@ pub(crate) struct DevArgs {
     /// The protection of the node shares.
     #[arg(long, value_enum, default_value = "operator")]
     seal: DevSeal,
+    /// Connect the key store `main`, a SoftHSM token, and create the key alias/hsm-example in it.
+    #[arg(long)]
+    key_store: bool,
     /// Also accept access keys, at the addresses in CONCLAVE_SIGV4_ENDPOINTS.
     #[arg(long)]
     sigv4: bool,
@@ -103,7 +108,8 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     let mut signals = StopSignals::install()?;
     let sections =
         args.node_config.as_deref().map(conclave_server::Config::read_text).transpose()?;
-    let softhsm = (args.seal == DevSeal::Pkcs11).then(SoftHsm::find).transpose()?;
+    let has_hsm_seals = args.seal == DevSeal::Pkcs11;
+    let softhsm = (has_hsm_seals || args.key_store).then(SoftHsm::find).transpose()?;
     let directory = Directory::create(args.dir.as_deref())?;
     let mut layouts = Vec::new();
     for Topology { domain, sites, further_accounts, .. } in &topologies {
@@ -111,8 +117,15 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
             1 => directory.path.clone(),
             _ => directory.path.join(domain),
         };
-        let layout =
-            Layout::create(dir, sites, args.snapshot_entries, softhsm.as_ref(), args.sigv4)?;
+        let for_store = softhsm.as_ref().filter(|_| args.key_store);
+        let store = for_store.map(|softhsm| DevKeyStore::create(softhsm, &dir)).transpose()?;
+        let for_seals = store.as_ref().map(|store| &store.softhsm).or(softhsm.as_ref());
+        let for_seals = for_seals.filter(|_| has_hsm_seals);
+        let mut layout = Layout::create(dir, sites, args.snapshot_entries, for_seals, args.sigv4)?;
+        if let Some(store) = store {
+            let _ = writeln!(stderr(), "conclave dev: {}", store.describe());
+            layout.add_key_store(store)?;
+        }
         if args.seal == DevSeal::File {
             layout.add_key_files()?;
         }

@@ -1,4 +1,4 @@
-//! Creates a SoftHSM token for each node, for `--seal pkcs11`.
+//! Creates SoftHSM tokens: one for each node with `--seal pkcs11`, and one for `--key-store`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,7 @@ use std::process::Command;
 use clap::ValueEnum;
 use conclave_pki::{write_private, write_public};
 
+use super::shell::file_error;
 use crate::error::CliError;
 
 /// The paths of the SoftHSM module in common distributions.
@@ -19,7 +20,7 @@ const MODULES: [&str; 4] = [
 /// The module of an installation under another prefix, relative to the directory with the programs.
 const MODULE_FROM_BIN: &str = "../lib/softhsm/libsofthsm2.so";
 const INSTALL: &str =
-    "--seal pkcs11 needs SoftHSM 2; install it (Debian: apt-get install softhsm2)";
+    "--seal pkcs11 and --key-store need SoftHSM 2; install it (Debian: apt-get install softhsm2)";
 
 /// The key that encrypts a node's share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -33,14 +34,19 @@ pub(super) enum DevSeal {
 }
 
 /// The local SoftHSM installation.
+#[derive(Clone)]
 pub(super) struct SoftHsm {
-    module: PathBuf,
+    pub(super) module: PathBuf,
+    /// The directory for all tokens. A process sees only one, and a node may need two tokens. By
+    /// default, each token has its own.
+    pub(super) shared_tokens: Option<PathBuf>,
 }
 
 /// The settings that connect a node to its HSM token.
 pub(super) struct HsmTokenConfig {
     /// The value of `SOFTHSM2_CONF` for the node.
     pub(super) softhsm2_conf: PathBuf,
+    pub(super) pin_file: PathBuf,
     /// The `[seal]` section of the node's configuration.
     pub(super) section: String,
 }
@@ -54,19 +60,17 @@ impl SoftHsm {
         let module = candidates.find(|path| path.is_absolute() && path.exists());
         let util = Command::new("softhsm2-util").arg("--version").output();
         match (module, util) {
-            (Some(module), Ok(_)) => Ok(Self { module }),
+            (Some(module), Ok(_)) => Ok(Self { module, shared_tokens: None }),
             _ => Err(CliError::Usage(INSTALL.to_owned())),
         }
     }
 
     /// Creates an HSM token, its configuration and its PIN file in a new directory.
     pub(super) fn create_token(&self, dir: &Path, label: &str) -> Result<HsmTokenConfig, CliError> {
-        let tokens = dir.join("tokens");
-        fs::create_dir_all(&tokens).map_err(|source| CliError::File {
-            verb: "create",
-            path: tokens.clone(),
-            source,
-        })?;
+        let tokens = self.shared_tokens.clone().unwrap_or_else(|| dir.join("tokens"));
+        for path in [dir, &tokens] {
+            fs::create_dir_all(path).map_err(|error| file_error("create", path, error))?;
+        }
         let softhsm2_conf = dir.join("softhsm2.conf");
         let text = format!(
             "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\n",
@@ -99,6 +103,6 @@ impl SoftHsm {
             "\n[seal]\ntype = \"pkcs11\"\n\n[seal.pkcs11]\nmodule = {:?}\ntoken_label = {label:?}\npin_file = {pin_file:?}\n",
             self.module,
         );
-        Ok(HsmTokenConfig { softhsm2_conf, section })
+        Ok(HsmTokenConfig { softhsm2_conf, pin_file, section })
     }
 }

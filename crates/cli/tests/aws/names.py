@@ -199,18 +199,24 @@ def there_is_one_region():
     refused("UpdatePrimaryRegion", move, NOT_FOUND, no_replica, KeyId=multi, PrimaryRegion="eu-west-1")
 
 
-def there_are_no_custom_key_stores():
+def only_the_configuration_offers_custom_key_stores():
+    """These nodes have none. The lane `key_stores` of scripts/integrations has a real one."""
     create = node().create_custom_key_store
-    refused("Create", create, UNSUPPORTED, lambda actual: "not supported" in actual, CustomKeyStoreName="a")
+    names_section = lambda actual: "[key_stores." in actual
+    refused("Create", create, "ValidationException", names_section, CustomKeyStoreName="a", KeyStorePassword="1234567")
+    refused("Create", create, UNSUPPORTED, names_section, CustomKeyStoreName="a", XksProxyUriPath="/a/kms/xks/v1")
     response = expect_fields("Describe", node().describe_custom_key_stores(), {"CustomKeyStores", "Truncated"})
     expect("Describe", (response["CustomKeyStores"], response["Truncated"]), ([], False))
-    message = "Custom key store 'cks-1' does not exist: custom key stores are not supported"
+    store = "cks-1234567890abcdef0"
+    is_missing = lambda actual: actual.startswith(f"Custom key store '{store}' does not exist")
     describe = node().describe_custom_key_stores
     for name in ("CustomKeyStoreId", "CustomKeyStoreName"):
-        refused("Describe", describe, STORE_NOT_FOUND, message, **{name: "cks-1"})
+        refused("Describe", describe, STORE_NOT_FOUND, is_missing, **{name: store})
     for verb in ("connect", "disconnect", "update", "delete"):
         call = getattr(node(), f"{verb}_custom_key_store")
-        refused(verb, call, STORE_NOT_FOUND, message, CustomKeyStoreId="cks-1")
+        change = {"KeyStorePassword": "1234567"} if verb == "update" else {}
+        refused(verb, call, STORE_NOT_FOUND, is_missing, CustomKeyStoreId=store, **change)
+    refused("CreateKey", node().create_key, STORE_NOT_FOUND, is_missing, Origin="AWS_CLOUDHSM", CustomKeyStoreId=store)
 
 
 SECTIONS = [
@@ -221,5 +227,5 @@ SECTIONS = [
     a_key_is_described_anew,
     a_key_that_goes_keeps_its_labels,
     there_is_one_region,
-    there_are_no_custom_key_stores,
+    only_the_configuration_offers_custom_key_stores,
 ]

@@ -22,6 +22,7 @@ mod erasure;
 mod faults;
 mod harness;
 mod journal;
+mod key_stores;
 mod keys;
 mod links;
 mod membership;

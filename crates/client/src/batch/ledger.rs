@@ -187,6 +187,15 @@ impl Ledger {
         self.items[index].result = Some(result);
     }
 
+    /// Fails the open items of the present call, and leaves the others for the next call.
+    pub(super) fn fail_call(&mut self, failure: &CallFailure) {
+        for index in std::mem::take(&mut self.call) {
+            if self.items[index].result.is_none() {
+                self.items[index].result = Some(Err(self.error_of(index, failure)));
+            }
+        }
+    }
+
     pub(super) fn fail_open_items(&mut self, failure: &CallFailure) {
         for index in 0..self.items.len() {
             if self.items[index].result.is_none() {

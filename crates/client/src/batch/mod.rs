@@ -6,6 +6,7 @@
 mod ledger;
 
 use bytes::Bytes;
+use conclave_proto::RefusalCause;
 pub use conclave_proto::v1::batch_item::Request as ItemRequest;
 pub use conclave_proto::v1::batch_result::Response as ItemResponse;
 use futures::StreamExt;
@@ -47,6 +48,10 @@ impl Client {
             match client.call(CallKind::Write, (), &send).await {
                 Ok(_) => {}
                 Err(error) if lacks_batches(&error) => self.send_singly(&ledger).await,
+                // The later items may have other keys.
+                Err(error) if error.cause() == Some(RefusalCause::KeyStoreFailing) => {
+                    lock(&ledger).fail_call(&CallFailure::of(&error));
+                }
                 Err(error) => lock(&ledger).fail_open_items(&CallFailure::of(&error)),
             }
         }

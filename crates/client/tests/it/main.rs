@@ -8,4 +8,5 @@ mod common;
 mod errors;
 mod guide;
 mod joining;
+mod key_stores;
 mod lookups;

@@ -19,6 +19,7 @@ const TONES = [
       "share-ready",
       "drained",
       "Disabled",
+      "Unavailable",
       "refused",
       "warning",
       "conditional",

@@ -34,6 +34,7 @@ const STATES = [
   ["", "Any"],
   "Enabled",
   "Disabled",
+  "Unavailable",
   "Creating",
   "Updating",
   "PendingImport",

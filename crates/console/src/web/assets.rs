@@ -49,6 +49,7 @@ const FILES: &[(&str, &str)] = embed![
     "/views/keys/erasure.mjs",
     "/views/keys/forms.mjs",
     "/views/keys/grants.mjs",
+    "/views/keys/key-store.mjs",
     "/views/keys/labels.mjs",
     "/views/keys/replicas.mjs",
     "/views/keys/versions.mjs",

@@ -15,4 +15,5 @@ pub mod ml_kem;
 pub mod rsa;
 pub mod rsa_aes_wrap;
 pub mod signature;
+pub mod spki;
 pub mod x_wing;

@@ -90,6 +90,11 @@ impl Preview<'_> {
             let rules = restore.find_missing_rules(records, self.keyring, &context.rules);
             let rules = Some(rules.map_err(|_| UNREADABLE_KEYS)?).filter(|it| !it.is_empty());
             summary.missing_rules.extend(rules.map(|rules| (key_id.clone(), rules)));
+            for object in restored.objects.iter().map(|used| used.describe()) {
+                if !summary.store_objects.contains(&object) {
+                    summary.store_objects.push(object);
+                }
+            }
             summary.missing_accounts.extend(restored.missing_account);
             summary.keys.push(KeySummary {
                 key_id,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_backup::JournalProblem;
 use conclave_kms::journal::{JournalMode, StoredKeySummary};
 use conclave_proto::audit::Entry;
+use conclave_proto::v1::KeyStoreObject;
 use conclave_store::Revision;
 
 /// The statement for the operators.
@@ -34,6 +35,8 @@ pub struct JournalSummary {
     pub change_times_ms: BTreeMap<String, BTreeSet<u64>>,
     /// The ids of the accounts that come back with their keys, but without principals.
     pub missing_accounts: BTreeSet<String>,
+    /// The objects in key stores that the salvaged or revived keys need.
+    pub store_objects: Vec<KeyStoreObject>,
     /// The stored keys that come back or change.
     pub stored_keys: StoredKeySummary,
     /// The keys and stored keys that the recovery cannot add.

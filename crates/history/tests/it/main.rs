@@ -4,6 +4,7 @@
 #![allow(clippy::print_stdout, reason = "the output of a search")]
 
 mod erasure;
+mod key_stores;
 mod ledger;
 mod links;
 mod recovery;
@@ -13,4 +14,5 @@ mod rules;
 mod search;
 mod site;
 mod start;
+mod theme;
 mod world;

@@ -388,11 +388,17 @@ impl World {
             {
                 continue;
             }
-            let decrypted =
-                self.call(at, v1::DecryptRequest { ciphertext_blob, ..Default::default() });
+            let request = v1::DecryptRequest {
+                ciphertext_blob: ciphertext_blob.clone(),
+                ..Default::default()
+            };
+            let decrypted = self.call(at, request);
             let is_right =
                 matches!(&decrypted, Ok(Response::Decrypt(it)) if it.plaintext == PLAINTEXT);
             assert!(is_right, "rule 2: a ciphertext does not open\n{material:?} {decrypted:?}");
+            if key.needs_key_store() {
+                self.check_device_is_needed(at, key, ciphertext_blob);
+            }
         }
     }
 }

@@ -12,101 +12,25 @@ use conclave_seeds::{Levels, Seeds};
 
 use crate::recovery::Recovery;
 use crate::start::{PLACES, Start};
+use crate::theme::{Step, Theme};
 use crate::world::{COPY, World};
 
 /// The number of fixed seeds, unless `CONCLAVE_HISTORIES` has another.
 const SHORT_COUNT: u64 = 24;
 /// The fixed seeds whose histories erase keys. So do all seeds with the last three digits 750 to 999.
 const ERASING_SEEDS: Range<u64> = 750..758;
+/// The fixed seeds whose histories have a key store. So do all seeds with the last three digits 600 to 749, and 900 to 999.
+const STORE_SEEDS: [u64; 10] = [600, 601, 602, 603, 604, 605, 606, 607, 900, 901];
 const STEPS: usize = 30;
 /// A region that neither domain allows at first.
 const EMERGENCY_REGION: &str = "syd";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Create,
-    Rotate,
-    ImportMaterial,
-    DeleteMaterial,
-    StoreKey,
-    ScheduleDeletion,
-    Destroy,
-    CancelDeletion,
-    AddRule,
-    Replicate,
-    SetPrimary,
-    Cut,
-    RemoveLink,
-    LinkAgain,
-    NewShares,
-    BackUp,
-    Prune,
-    Trim,
-    Damage,
-    SyncStandby,
-    Restore,
-    RestoreUntil,
-    Promote,
-    TryRestore,
-    ImportKeys,
-    Revive,
-    StartRound,
-    Report,
-    Erase,
-    /// The last three steps in their order.
-    Sweep,
-}
-
-/// All but those of erasure, which only some histories have.
-const ALL_STEPS: &[Step] = {
-    use Step::*;
-    &[
-        Create,
-        Rotate,
-        ImportMaterial,
-        DeleteMaterial,
-        StoreKey,
-        ScheduleDeletion,
-        Destroy,
-        CancelDeletion,
-        AddRule,
-        Replicate,
-        SetPrimary,
-        Cut,
-        RemoveLink,
-        LinkAgain,
-        NewShares,
-        BackUp,
-        Prune,
-        Trim,
-        Damage,
-        SyncStandby,
-        Restore,
-        RestoreUntil,
-        Promote,
-        TryRestore,
-        ImportKeys,
-        Revive,
-    ]
-};
-
-/// What stays the same in one history. Each history has only some kinds of steps, because most
-/// faults need the same few several times.
-struct Theme {
-    steps: Vec<Step>,
-    favourite_key: usize,
-    /// Of four steps, how many the leader saves.
-    saved_quarters: usize,
-    /// The times to which a restore may go back.
-    moments_ms: Vec<u64>,
-}
 
 #[test]
 fn no_history_breaks_a_rule() {
     let levels = Levels::having(Feature::ContinuousBackup);
     let count = std::env::var("CONCLAVE_HISTORIES").map_or(SHORT_COUNT, |it| it.parse().unwrap());
-    let erasing = ERASING_SEEDS.filter(|seed| *seed >= count);
-    let seeds = Seeds::from_env((0..count).chain(erasing).chain(levels.older_seeds()));
+    let special = ERASING_SEEDS.chain(STORE_SEEDS).filter(|seed| *seed >= count);
+    let seeds = Seeds::from_env((0..count).chain(special).chain(levels.older_seeds()));
     let is_short = seeds.is_fixed() && count == SHORT_COUNT;
     let threads = if is_short { 1 } else { available_parallelism().unwrap().get() };
     let outcomes: Vec<_> = thread::scope(|scope| {
@@ -175,10 +99,11 @@ fn search(seeds: &Seeds, levels: &Levels) -> Outcome {
 }
 
 /// What the fixed seeds must reach.
-const EVENTS: [&str; 15] = [
+const EVENTS: [&str; 21] = [
     "CreateStoredKey",
     "DeleteImportedKeyMaterial",
     "DestroyKey",
+    "DisconnectCustomKeyStore",
     "EraseKey",
     "ErasureUndone",
     "ImportTransitKey",
@@ -186,6 +111,11 @@ const EVENTS: [&str; 15] = [
     "PutResidencyRules",
     "RestoreStoredKey",
     "RevivedBy",
+    "RevivedStoreKeyOpens",
+    "SalvagedStoreKeyOpens",
+    "Sign",
+    "StoreWithoutPin",
+    "UpdateCustomKeyStore",
     "UpdatePrimaryRegion",
     "VersionsRestored",
     "promotion",
@@ -197,16 +127,20 @@ const EVENTS: [&str; 15] = [
 fn run(start: &Start, seed: u64) -> (Vec<String>, Option<String>) {
     let mut world = start.begin(seed);
     let erases = seed % 1_000 >= ERASING_SEEDS.start;
-    let failure = catch_unwind(AssertUnwindSafe(|| world.run_history(erases))).err().map(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-        text.lines().next().unwrap_or_default().to_owned()
-    });
+    let has_store = matches!(seed % 1_000, 600..750 | 900..)
+        && Feature::KeyStores.is_in(world.sites[0].store.state().feature_level());
+    let failure = catch_unwind(AssertUnwindSafe(|| world.run_history(erases, has_store)))
+        .err()
+        .map(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+            text.lines().next().unwrap_or_default().to_owned()
+        });
     (world.log, failure)
 }
 
 impl World {
-    fn run_history(&mut self, erases: bool) {
+    fn run_history(&mut self, erases: bool, has_store: bool) {
         let mut theme = self.draw_theme();
         for at in [0, 1] {
             let mode = ["follow", "require"][self.pick(2)].to_owned();
@@ -221,9 +155,12 @@ impl World {
             self.take_step(Step::Replicate, 0, &theme);
             self.take_step(Step::ImportMaterial, 0, &theme);
         }
+        if has_store {
+            self.take_store_opening(&mut theme);
+        }
         if erases {
             self.take_erasing_opening(&mut theme);
-        } else if self.pick(2) == 0 {
+        } else if !has_store && self.pick(2) == 0 {
             self.take_opening(&mut theme);
         }
         for _ in 0..STEPS {
@@ -252,6 +189,7 @@ impl World {
             while self.delayed.last().is_some() {
                 self.commit_delayed();
             }
+            self.check_store(at);
             self.check_ciphertexts(at);
         }
     }
@@ -296,35 +234,28 @@ impl World {
         theme.favourite_key = favourite_key;
     }
 
-    fn draw_theme(&mut self) -> Theme {
+    /// Loses a key with versions under two secrets, and adds the steps of key stores to the theme.
+    fn take_store_opening(&mut self, theme: &mut Theme) {
         use Step::*;
-        let mut steps = vec![Rotate, [Restore, RestoreUntil][self.pick(2)]];
-        let favourite_key = self.pick(4);
-        // The kinds of keys are those of `pick_key`.
-        let plots: &[&[Step]] = match favourite_key {
-            0 => &[
-                &[LinkAgain, ImportMaterial],
-                &[LinkAgain, ImportMaterial, ImportMaterial, Cut, RemoveLink, Rotate],
-                &[ImportMaterial, DeleteMaterial, ImportKeys],
-            ],
-            1 => &[&[LinkAgain, Replicate], &[LinkAgain, Replicate, Destroy, Revive]],
-            _ => &[
-                &[Create, ImportKeys],
-                &[Create, StoreKey, Destroy, Revive],
-                &[ImportMaterial, ImportMaterial, DeleteMaterial, ImportKeys],
-            ],
-        };
-        steps.extend(plots[self.pick(plots.len())]);
-        for _ in 0..3 + self.pick(6) {
-            steps.push(ALL_STEPS[self.pick(ALL_STEPS.len())]);
+        theme.steps.extend([ConnectStore, ConnectStore, DisconnectStore, ChangeSecret, Create]);
+        theme.has_store = true;
+        theme.favourite_key = 4;
+        let endings: [&[Step]; 4] =
+            [&[RestoreUntil], &[Promote], &[Destroy, Revive], &[Destroy, DisconnectStore, Revive]];
+        let ending = endings[self.pick(endings.len())];
+        for step in [ConnectStore, Create, ChangeSecret, Rotate].iter().chain(ending) {
+            self.take_step(*step, 0, theme);
+            self.save(0, true);
         }
-        let saved_quarters = [1, 3, 4][self.pick(3)];
-        Theme { steps, favourite_key, saved_quarters, moments_ms: Vec::new() }
     }
 
     fn take_step(&mut self, step: Step, at: usize, theme: &Theme) {
         let domain = self.sites[at].domain;
         match step {
+            Step::Create if theme.has_store && self.pick(6) > 0 => self.create_store_key(at),
+            Step::ConnectStore => self.connect_store(at),
+            Step::DisconnectStore => self.disconnect_store(at),
+            Step::ChangeSecret => self.change_default_secret(at),
             Step::Create => self.create_key(at, theme.favourite_key == 1),
             Step::AddRule => (0..2).for_each(|at| self.add_rule(at)),
             Step::Cut => self.is_cut = !self.is_cut,

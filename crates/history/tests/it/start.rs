@@ -15,6 +15,7 @@ use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::erasure::SweepLedger;
+use crate::key_stores::new_devices;
 use crate::ledger::Ledger;
 use crate::repository::Repository;
 use crate::site::{ACCOUNT, Site, Surroundings, new_member};
@@ -79,6 +80,7 @@ impl Start {
             repositories: vec![Repository::default(); 3],
             shares: self.sites.iter().map(|site| vec![site.share.clone()]).collect(),
             imports: Rc::clone(&self.imports),
+            devices: new_devices(),
             ledger: Ledger::default(),
             deletions: Vec::new(),
             delayed: Vec::new(),

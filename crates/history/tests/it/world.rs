@@ -9,6 +9,7 @@ use conclave_kms::{Action, Decision, KeyId, Plan, Refusal, Request, Response, de
 use conclave_proto::{Exception, record, v1};
 use conclave_seal::membership::Placement;
 use conclave_store::{Kind, MemoryStore, RecordId, View};
+use conclave_test_devices::Devices;
 use zeroize::Zeroizing;
 
 use crate::ledger::{Ledger, Material, Materials, held_materials, read_key, read_keys};
@@ -21,6 +22,8 @@ pub(crate) const COPY: usize = 2;
 pub(crate) const PLAINTEXT: &[u8] = b"text";
 /// The name of the only residency rule, and of the tag by which it pins.
 pub(crate) const RULE: &str = "home";
+/// Far more than any request needs.
+const QUESTIONS_MAX: usize = 100;
 
 pub(crate) struct World {
     pub(crate) outside: Surroundings,
@@ -31,6 +34,8 @@ pub(crate) struct World {
     /// For each domain, every set of shares that its operators ever had.
     pub(crate) shares: Vec<Vec<Zeroizing<String>>>,
     pub(crate) imports: Rc<Vec<Import>>,
+    /// The device of the key store, which all sites share.
+    pub(crate) devices: Devices,
     pub(crate) ledger: Ledger,
     /// The domain, the log index and the versions of each deletion.
     pub(crate) deletions: Vec<(usize, u64, Materials)>,
@@ -92,6 +97,7 @@ impl World {
 
     fn decide(&mut self, at: usize, request: &Request) -> Plan {
         self.outside.now_ms += 10;
+        let mut questions = 0;
         loop {
             let decided = self.sites[at].with_context(&mut self.outside, |it| decide(it, request));
             match decided.unwrap() {
@@ -102,6 +108,13 @@ impl World {
                 Decision::AskLink(question) => {
                     let check = Request::check_key(self.as_peer(at), question.request.clone());
                     question.answer(Ok(check_response(self.run(1 - at, &check.unwrap()))));
+                }
+                Decision::AskStore(question) => {
+                    questions += 1;
+                    assert!(questions <= QUESTIONS_MAX, "a request keeps asking its store");
+                    self.devices.answer(*question);
+                    // The challenge of a new stored key depends on the request id, which must stay.
+                    self.outside.requests -= 1;
                 }
                 Decision::Compute(computation) => computation.run(),
                 Decision::Continue => {}
@@ -154,6 +167,7 @@ impl World {
                 0 => keys.retain(|key| *key == shared),
                 1 => keys.retain(|key| is_multi_region(*key) && *key != shared),
                 2 => keys.retain(|key| !is_multi_region(*key)),
+                4 => keys.retain(|key| key.needs_key_store()),
                 _ => {}
             }
         }

@@ -11,4 +11,5 @@ mod keys;
 mod pin;
 mod rsa;
 mod sandbox;
+mod store;
 mod worker;

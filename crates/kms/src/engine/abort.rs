@@ -5,6 +5,7 @@ use conclave_pki::issuing::IssuingError;
 use super::computation::Computation;
 use super::link_question::LinkQuestion;
 use super::plan::DecideError;
+use super::store_question::StoreQuestion;
 use crate::model::refusal::Refusal;
 use crate::model::refusal::account::AccountRefusal;
 use crate::model::refusal::certificate::CertificateRefusal;
@@ -12,6 +13,7 @@ use crate::model::refusal::identity::IdentityRefusal;
 use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::refusal::invalid::Invalid;
 use crate::model::refusal::journal::JournalRefusal;
+use crate::model::refusal::key_store::KeyStoreRefusal;
 use crate::model::refusal::link::LinkRefusal;
 use crate::model::refusal::mark::MarkRefusal;
 use crate::model::refusal::stored_key::StoredKeyRefusal;
@@ -26,6 +28,8 @@ pub(crate) enum Abort {
     NeedsComputation(Computation),
     /// Another domain must answer first.
     NeedsAnswer(Box<LinkQuestion>),
+    /// A key store must answer first.
+    NeedsStore(Box<StoreQuestion>),
     /// The operation has used up its turn, and keeps its progress for the next decision.
     NeedsTurn,
 }
@@ -69,6 +73,18 @@ impl From<IntegrationRefusal> for Abort {
 impl From<IdentityRefusal> for Abort {
     fn from(refusal: IdentityRefusal) -> Self {
         Self::Refused(refusal.into())
+    }
+}
+
+impl From<KeyStoreRefusal> for Abort {
+    fn from(refusal: KeyStoreRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<Box<StoreQuestion>> for Abort {
+    fn from(question: Box<StoreQuestion>) -> Self {
+        Self::NeedsStore(question)
     }
 }
 

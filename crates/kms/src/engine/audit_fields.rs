@@ -27,6 +27,7 @@ pub(crate) struct AuditFields<'a> {
     pub(crate) parameters: Vec<Pair>,
     pub(crate) context: Vec<Pair>,
     pub(crate) targets: AccessTargets,
+    pub(crate) is_dry_run: bool,
 }
 
 /// The permissions that a request needs.
@@ -57,7 +58,7 @@ pub(crate) enum Target {
 impl<'a> AuditFields<'a> {
     pub(crate) fn new(action: Action, domain: &'a DomainInfo) -> Self {
         let (resources, parameters, context, targets) = Default::default();
-        Self { domain, action, resources, parameters, context, targets }
+        Self { domain, action, resources, parameters, context, targets, is_dry_run: false }
     }
 
     pub(crate) fn action(&self) -> Action {
@@ -145,6 +146,7 @@ impl<'a> AuditFields<'a> {
     }
 
     pub(crate) fn put_dry_run(&mut self, dry_run: bool) {
+        self.is_dry_run = dry_run;
         if dry_run {
             self.put("DryRun", "true");
         }

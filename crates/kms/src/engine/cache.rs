@@ -22,6 +22,7 @@ use crate::model::account::AccountIndex;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::identity::issuer::Issuer;
 use crate::model::key_ref::DomainInfo;
+use crate::model::key_store::KeyStore;
 use crate::model::records::{
     AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
 };
@@ -66,6 +67,7 @@ pub(crate) enum CachedRecord {
     CertificateEntry(Arc<record::CertificateEntry>),
     Account(Arc<record::Account>),
     AccountIndex(Arc<AccountIndex>),
+    KeyStore(Arc<KeyStore>),
     /// The record of a deleted principal or role, which only keeps the name taken.
     Deleted,
 }
@@ -107,6 +109,7 @@ impl CachedRecord {
             Kind::AccountIndex => Self::AccountIndex(
                 AccountIndex::parse(Message::decode(plaintext.expose())?)?.into(),
             ),
+            Kind::KeyStore => Self::KeyStore(KeyStore::decode(plaintext)?.into()),
             _ => return Err(RecordError::Misplaced),
         })
     }

@@ -25,6 +25,7 @@ use super::plan::{DecideError, Plan};
 use super::reads::CallerAccount;
 use super::request::{Request, RequestKind};
 use super::response::Response;
+use super::store_question::StoreQuestion;
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
 use crate::model::access_key::AccessKeyId;
 use crate::model::action::{Action, Scope};
@@ -41,12 +42,14 @@ pub enum Decision {
     Compute(Computation),
     /// Ask the other domain, store the answer, then decide the request again.
     AskLink(Box<LinkQuestion>),
+    /// Ask the key store, keep the answer, then decide the request again.
+    AskStore(Box<StoreQuestion>),
     /// Let other requests run, then decide the request again. It keeps its progress.
     Continue,
 }
 
 /// Decides a request and runs slow computations on the current thread. For tests and benchmarks.
-/// No other domain answers.
+/// No other domain and no key store answers.
 ///
 /// # Errors
 /// See [`decide`].
@@ -54,11 +57,24 @@ pub fn decide_blocking(
     ctx: &mut RequestContext<'_>,
     request: &Request,
 ) -> Result<Plan, DecideError> {
+    decide_with_devices(ctx, request, &mut |question| question.fail("no device"))
+}
+
+/// Like [`decide_blocking`], and `ask` answers the questions for key stores.
+///
+/// # Errors
+/// See [`decide`].
+pub fn decide_with_devices(
+    ctx: &mut RequestContext<'_>,
+    request: &Request,
+    ask: &mut dyn FnMut(StoreQuestion),
+) -> Result<Plan, DecideError> {
     loop {
         match decide(ctx, request)? {
             Decision::Plan(plan) => return Ok(plan),
             Decision::Compute(computation) => computation.run(),
             Decision::AskLink(question) => question.answer(Err("no network".to_owned())),
+            Decision::AskStore(question) => ask(*question),
             Decision::Continue => {}
         }
     }
@@ -72,12 +88,16 @@ pub fn decide_blocking(
 pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decision, DecideError> {
     let home = CallerAccount::find(ctx, request.operation().chosen_account())?;
     let mut txn = TxnBuilder::in_account(ctx, &home);
+    txn.store_answers = Some(&request.store_answers);
     let reply = match admit_and_perform(&mut txn, request) {
         Ok(output) => Ok(output),
         Err(Abort::Refused(refusal)) => Err(refusal),
         Err(Abort::Failed(error)) => return Err(error),
         Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
         Err(Abort::NeedsAnswer(question)) => return Ok(Decision::AskLink(question)),
+        // A dry run has passed every check but the device's.
+        Err(Abort::NeedsStore(_)) if txn.is_dry_run => Err(Refusal::DryRun),
+        Err(Abort::NeedsStore(question)) => return Ok(Decision::AskStore(question)),
         Err(Abort::NeedsTurn) => return Ok(Decision::Continue),
     };
     let refuses_credential = match &reply {

@@ -21,4 +21,5 @@ pub(crate) mod reads;
 pub(crate) mod replay;
 pub(crate) mod request;
 pub(crate) mod response;
+pub(crate) mod store_question;
 pub(crate) mod txn_builder;

@@ -20,6 +20,7 @@ use super::audit_fields::AuditFields;
 use super::idempotency::WriteOutcome;
 use super::plan::DecideError;
 use super::response::Response;
+use super::store_question::StoreAnswers;
 use super::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::Action;
 use crate::model::key_ref::{DomainInfo, KeyRef};
@@ -112,6 +113,7 @@ pub struct Request {
     /// `None` for a request that the server builds, such as one step of a node command. Approvals
     /// cannot allow such a request.
     pub(crate) digest: Option<MessageDigest>,
+    pub(crate) store_answers: StoreAnswers,
 }
 
 /// SHA-256 of a protocol message, which binds approvals to the exact request. Secret, because the
@@ -169,7 +171,7 @@ pub(crate) enum RequestKind {
 impl Request {
     /// A request that the server builds.
     pub(crate) fn internal(kind: RequestKind) -> Self {
-        Self { kind, digest: None }
+        Self { kind, digest: None, store_answers: StoreAnswers::default() }
     }
 
     pub(crate) fn read<M: Message, O: ReadOperation + 'static>(
@@ -178,7 +180,7 @@ impl Request {
     ) -> Result<Self, Refusal> {
         let canonical = message.encode_to_vec();
         let kind = RequestKind::Read(Box::new(parse(message)?));
-        Ok(Self { kind, digest: Some(MessageDigest::of(&canonical)) })
+        Ok(Self { digest: Some(MessageDigest::of(&canonical)), ..Self::internal(kind) })
     }
 
     pub(crate) fn list<M: Message, O: ReadOperation + 'static>(
@@ -187,7 +189,7 @@ impl Request {
     ) -> Result<Self, Refusal> {
         let canonical = message.encode_to_vec();
         let kind = RequestKind::List(Box::new(parse(message)?));
-        Ok(Self { kind, digest: Some(MessageDigest::of(&canonical)) })
+        Ok(Self { digest: Some(MessageDigest::of(&canonical)), ..Self::internal(kind) })
     }
 
     pub(crate) fn write<M: Message, O: WriteOperation + 'static>(
@@ -198,7 +200,7 @@ impl Request {
         let operation = parse(message)?;
         let fingerprint = compute_fingerprint(operation.action(), &canonical);
         let kind = RequestKind::Write(Box::new(operation), fingerprint);
-        Ok(Self { kind, digest: Some(MessageDigest::of(&canonical)) })
+        Ok(Self { digest: Some(MessageDigest::of(&canonical)), ..Self::internal(kind) })
     }
 
     /// The fingerprint of a mutation, or `None` for other requests.

@@ -8,6 +8,7 @@ use conclave_store::RecordId;
 
 use crate::ciphertext::xks::XksCiphertext;
 use crate::model::key_ref::KeyId;
+use crate::model::key_store::ObjectInUse;
 use crate::model::replication::KeyCopy;
 
 /// A task on its way to another domain. The audit entry of the sending is committed.
@@ -53,6 +54,8 @@ pub struct RestoredKey {
     /// Whether saved material stays out, because the key lists its version without it. This domain has
     /// deleted the material, or has a replica that has never imported it.
     pub has_withheld_material: bool,
+    /// The objects of a key store that the key needs.
+    pub objects: Vec<ObjectInUse>,
 }
 
 /// How a RestoreKey or a RestoreStoredKey has changed its key.
@@ -81,6 +84,7 @@ impl RestoredKey {
             has_unfit_material: false,
             has_deleted_material: false,
             has_withheld_material: false,
+            objects: Vec::new(),
         }
     }
 }

@@ -137,3 +137,10 @@ impl AwsEnum for EncapsulationAlgorithm {
         }
     }
 }
+
+impl SigningAlgorithm {
+    /// Whether a pair in a key store signs with it. PKCS#11 has no way to pass Ed25519ph a digest.
+    pub(crate) fn suits_key_store(self) -> bool {
+        self != Self::Ed25519PhSha512
+    }
+}

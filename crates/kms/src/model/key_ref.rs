@@ -20,6 +20,8 @@ const ALIAS_CHARS_MAX: usize = 250;
 const MULTI_REGION_PREFIX: &str = "mrk-";
 /// The UUID version that marks a multi-region key (RFC 9562: for custom use).
 const MULTI_REGION_VERSION: u8 = 8;
+/// The UUID version that marks a key of a key store.
+const KEY_STORE_VERSION: u8 = 5;
 
 /// The region and account parts of one account's ARNs. A domain is one Raft group with its keys, and
 /// takes the place of an AWS region.
@@ -115,6 +117,19 @@ impl KeyId {
 
     pub(crate) fn is_multi_region(self) -> bool {
         self.0[6] >> 4 == MULTI_REGION_VERSION
+    }
+
+    /// Marks a new id as the id of a key in a key store.
+    pub(crate) fn into_key_store(mut self) -> Self {
+        self.0[6] = KEY_STORE_VERSION << 4 | self.0[6] & 0x0f;
+        self.0[8] = 0x80 | self.0[8] & 0x3f;
+        self
+    }
+
+    /// Whether the key is useless without its key store. The mark is in the id, which callers and
+    /// ciphertexts name, so a rewritten record cannot remove it.
+    pub fn needs_key_store(self) -> bool {
+        self.0[6] >> 4 == KEY_STORE_VERSION && self.0[8] >> 6 == 0b10
     }
 
     /// The prefix and the digits of the text form.

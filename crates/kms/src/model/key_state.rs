@@ -10,9 +10,11 @@ use crate::model::refusal::link::LinkRefusal;
 pub(crate) const CREATING: &str = "Creating";
 /// The state in the metadata of an enabled primary that is becoming a replica.
 pub(crate) const UPDATING: &str = "Updating";
+/// The state in the metadata of an enabled key whose key store is disconnected.
+pub(crate) const UNAVAILABLE: &str = "Unavailable";
 
 /// Every state that the metadata of a key can have, and so every state that a search can ask for.
-pub const SEARCHED_STATES: [&str; 7] = [
+pub const SEARCHED_STATES: [&str; 8] = [
     KeyState::Enabled.name(),
     KeyState::Disabled.name(),
     KeyState::PendingDeletion { deletion_ms: 0 }.name(),
@@ -20,6 +22,7 @@ pub const SEARCHED_STATES: [&str; 7] = [
     KeyState::PendingReplicaDeletion.name(),
     CREATING,
     UPDATING,
+    UNAVAILABLE,
 ];
 
 /// The state of a key. Only enabled keys can be used.

@@ -12,6 +12,7 @@ use conclave_crypto::{
 
 use super::aws_enum::AwsEnum;
 use super::key_ref::KeyId;
+use super::key_store::{StoreObject, pair_fingerprint};
 use super::spec::{KeySpec, KeyUsage};
 use crate::model::refusal::invalid::MaterialError;
 
@@ -33,8 +34,24 @@ const MAC_KEY_BYTES_MAX: usize = 128;
 #[derive(Debug)]
 pub(crate) enum Material {
     Symmetric(Key),
-    Mac { bytes: Secret, key: Box<MacKey> },
-    KeyPair { pkcs8: Secret, pair: Box<KeyPair> },
+    Mac {
+        bytes: Secret,
+        key: Box<MacKey>,
+    },
+    KeyPair {
+        pkcs8: Secret,
+        pair: Box<KeyPair>,
+    },
+    /// One half of a symmetric key. The other half is a secret in a key store.
+    StoreHalf {
+        key: Key,
+        secret: Box<StoreObject>,
+    },
+    /// The public key of a pair in a key store.
+    StorePair {
+        spki: Vec<u8>,
+        pair: Box<StoreObject>,
+    },
 }
 
 /// A key pair, parsed for the key's usage.
@@ -122,6 +139,17 @@ impl LazyMaterial {
 }
 
 impl KeySpec {
+    /// Whether a key store can hold such a key. Each use must be a `C_Sign`.
+    pub(crate) fn suits_key_store(self, usage: KeyUsage) -> bool {
+        match algorithm_family(self) {
+            Some(AlgorithmFamily::Symmetric) => true,
+            Some(AlgorithmFamily::Rsa(_) | AlgorithmFamily::Ec(_) | AlgorithmFamily::Ed25519) => {
+                usage == KeyUsage::SignVerify
+            }
+            _ => false,
+        }
+    }
+
     /// Whether key generation is too slow to run while the server holds its locks.
     fn is_slow_to_generate(self) -> bool {
         matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
@@ -202,6 +230,23 @@ impl Material {
         Ok(Self::KeyPair { pkcs8: Secret::copy_from(bytes), pair: Box::new(pair) })
     }
 
+    /// Parses the stored bytes of a version that needs `object`. `None` if they do not fit it.
+    pub(crate) fn parse_for_store(
+        spec: KeySpec,
+        usage: KeyUsage,
+        bytes: &[u8],
+        object: StoreObject,
+    ) -> Option<Self> {
+        if spec == KeySpec::SymmetricDefault {
+            let key = Key::from_slice(bytes).ok()?;
+            return Some(Self::StoreHalf { key, secret: Box::new(object) });
+        }
+        let fits = spec.suits_key_store(usage)
+            && pair_fingerprint(bytes) == object.fingerprint
+            && VerifyingKeyRef::with_spki(spec, bytes, |_| ()).is_ok();
+        fits.then(|| Self::StorePair { spki: bytes.to_vec(), pair: Box::new(object) })
+    }
+
     /// Parses imported material and checks it like generated material. A private key may be in BER.
     pub(crate) fn import(
         spec: KeySpec,
@@ -236,7 +281,8 @@ impl Material {
     /// The stored form.
     pub(crate) fn bytes(&self) -> &[u8] {
         match self {
-            Self::Symmetric(key) => key.expose(),
+            Self::Symmetric(key) | Self::StoreHalf { key, .. } => key.expose(),
+            Self::StorePair { spki, .. } => spki,
             Self::Mac { bytes, .. } => bytes.expose(),
             Self::KeyPair { pkcs8, .. } => pkcs8.expose(),
         }
@@ -263,24 +309,35 @@ impl Material {
         hmac_sha256(&hashed, &[b"conclave/kms/key-material-id/v1", key.bytes()])
     }
 
+    /// `None` for a key of a store too, whose material must never encrypt or decrypt alone.
     pub(crate) fn symmetric(&self) -> Option<&Key> {
         match self {
             Self::Symmetric(key) => Some(key),
-            Self::Mac { .. } | Self::KeyPair { .. } => None,
+            _ => None,
         }
     }
 
     pub(crate) fn mac(&self) -> Option<&MacKey> {
         match self {
             Self::Mac { key, .. } => Some(key),
-            Self::Symmetric(_) | Self::KeyPair { .. } => None,
+            _ => None,
         }
     }
 
     pub(crate) fn pair(&self) -> Option<&KeyPair> {
         match self {
             Self::KeyPair { pair, .. } => Some(pair),
-            Self::Symmetric(_) | Self::Mac { .. } => None,
+            _ => None,
+        }
+    }
+
+    /// The object that each use needs.
+    pub(crate) fn object(&self) -> Option<&StoreObject> {
+        match self {
+            Self::StoreHalf { secret: object, .. } | Self::StorePair { pair: object, .. } => {
+                Some(object)
+            }
+            Self::Symmetric(_) | Self::Mac { .. } | Self::KeyPair { .. } => None,
         }
     }
 }

@@ -30,6 +30,8 @@ pub(crate) enum Right {
     Accounts,
     /// The services that have a managed key, also with a single count.
     Services,
+    /// That the key stores are connected, and their PINs and secrets. Each account has a single count.
+    KeyStores,
 }
 
 impl Right {
@@ -53,6 +55,7 @@ impl Right {
             A::EnableKey | A::CancelKeyDeletion | A::ImportKeyMaterial => &[Self::Use],
             A::ResumeAccount => &[Self::Accounts],
             A::RegisterService => &[Self::Services],
+            A::ConnectCustomKeyStore | A::UpdateCustomKeyStore => &[Self::KeyStores],
             _ => &[],
         }
     }
@@ -74,6 +77,7 @@ impl Right {
             A::DisableKey | A::ScheduleKeyDeletion | A::DeleteImportedKeyMaterial => Self::Use,
             A::SuspendAccount => Self::Accounts,
             A::RemoveService => Self::Services,
+            A::DisconnectCustomKeyStore | A::UpdateCustomKeyStore => Self::KeyStores,
             _ => return None,
         })
     }
@@ -84,6 +88,7 @@ impl Right {
         let kind = match self {
             Self::Accounts => return Some("accounts".to_owned()),
             Self::Services => return Some("services".to_owned()),
+            Self::KeyStores => return Some("key stores".to_owned()),
             Self::Trusts => "trusts",
             Self::Policies => "policies",
             Self::Roles => "roles",
@@ -139,7 +144,8 @@ mod tests {
     #[test]
     fn each_action_that_sounds_like_a_removal_has_a_right_or_a_reason() {
         use Action as A;
-        let verbs = "Delete Remove Revoke Retire Disable End Untag Suspend Reset Unfollow";
+        let verbs =
+            "Delete Remove Revoke Retire Disable Disconnect End Untag Suspend Reset Unfollow";
         let is_removal = |action: &Action| verbs.split(' ').any(|it| action.name().starts_with(it));
         let unlisted = Action::ALL.iter().copied().filter(is_removal).filter(|action| {
             let is_exempt = match action {
@@ -184,6 +190,7 @@ mod tests {
             (Right::Credentials, "*", None),
             (Right::Credentials, "node/n1", Some("credentials node/n1")),
             (Right::Accounts, "*", Some("accounts")),
+            (Right::KeyStores, "*", Some("key stores")),
         ] {
             assert_eq!(right.name_on(resource).as_deref(), name);
         }

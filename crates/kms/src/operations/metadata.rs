@@ -2,9 +2,11 @@
 
 use crate::ciphertext::transit::cipher_of;
 use crate::model::algorithm::{EncapsulationAlgorithm, KeyAgreementAlgorithm};
-use crate::model::key_state::{CREATING, UPDATING};
+use crate::model::key_state::{CREATING, UNAVAILABLE, UPDATING};
+use crate::model::key_store::ObjectInUse;
 use crate::model::material::{MaterialId, material_id_text};
 use crate::model::replication::KeyCopy;
+use crate::model::spec::Origin;
 use crate::operations::prelude::*;
 
 /// The properties of a key that are fixed at creation.
@@ -12,14 +14,14 @@ use crate::operations::prelude::*;
 pub(crate) struct KeyProperties {
     pub(crate) spec: KeySpec,
     pub(crate) usage: KeyUsage,
-    pub(crate) external: bool,
+    pub(crate) origin: Origin,
     pub(crate) multi_region: bool,
 }
 
 impl KeyRecord {
     pub(crate) fn properties(&self) -> KeyProperties {
-        let Self { spec, usage, external, multi_region, .. } = *self;
-        KeyProperties { spec, usage, external, multi_region }
+        let Self { spec, usage, multi_region, .. } = *self;
+        KeyProperties { spec, usage, origin: self.origin(), multi_region }
     }
 
     pub(crate) fn metadata(&self, domain: &DomainInfo) -> v1::KeyMetadata {
@@ -44,6 +46,18 @@ impl KeyRecord {
         if self.is_creating() && self.state == KeyState::Enabled {
             show_as_creating(&mut metadata);
         }
+        if let Some(store) = &self.store {
+            metadata.custom_key_store_id = Some(store.id.to_string());
+            metadata.key_store = store.name.to_string();
+            metadata.key_store_objects = self.objects().iter().map(ObjectInUse::describe).collect();
+            let own = metadata.key_store_objects.first().filter(|_| store.has_own_object);
+            let id = own.map(|object| match object.label.split_once('.') {
+                Some((_, name)) if store.has_short_xks_key_id => name,
+                _ => &object.label,
+            });
+            metadata.xks_key_configuration =
+                id.map(|id| v1::XksKeyConfiguration { id: id.to_owned() });
+        }
         if let Some(copies) = &self.copies {
             metadata.multi_region_configuration = describe_copies(domain, self);
             if copies.is_handing_over && self.state == KeyState::Enabled {
@@ -55,6 +69,25 @@ impl KeyRecord {
         }
         metadata
     }
+}
+
+/// The metadata of a key, with what only its store's record knows.
+pub(crate) fn describe_with_store(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRecord,
+) -> Result<v1::KeyMetadata, DecideError> {
+    let mut metadata = key.metadata(&txn.domain_of(key.account));
+    let Some(of_key) = &key.store else { return Ok(metadata) };
+    let store = txn.reads.key_store(of_key.id)?.filter(|store| store.account == key.account);
+    for (shown, used) in metadata.key_store_objects.iter_mut().zip(key.objects()) {
+        let known = store.as_ref().and_then(|it| it.with_fingerprint(&used.object.fingerprint));
+        shown.weaknesses = known.map(|it| it.weaknesses.clone()).unwrap_or_default();
+    }
+    if metadata.enabled && !store.is_some_and(|store| store.is_connected) {
+        UNAVAILABLE.clone_into(&mut metadata.key_state);
+        metadata.enabled = false;
+    }
+    Ok(metadata)
 }
 
 /// Sets the state of a key that waits for the journal, or of a replica that does not exist yet.
@@ -95,9 +128,9 @@ impl KeyProperties {
         state: KeyState,
         material: Option<&MaterialId>,
     ) -> v1::KeyMetadata {
-        let Self { spec, usage, external, multi_region } = self;
+        let Self { spec, usage, origin, multi_region } = self;
         let arn = domain.key_arn(id);
-        let algorithms = Algorithms::new(spec, usage);
+        let algorithms = Algorithms::new(self);
         v1::KeyMetadata {
             aws_account_id: domain.account.clone(),
             key_id: id.to_string(),
@@ -105,7 +138,7 @@ impl KeyProperties {
             key_usage: usage.name().to_owned(),
             key_state: state.name().to_owned(),
             deletion_date_ms: Some(state.deletion_ms()).filter(|deletion_ms| *deletion_ms != 0),
-            origin: if external { "EXTERNAL" } else { "AWS_KMS" }.to_owned(),
+            origin: origin.name().to_owned(),
             key_manager: "CUSTOMER".to_owned(),
             customer_master_key_spec: spec
                 .is_customer_master_key_spec()
@@ -145,7 +178,7 @@ pub(crate) struct Algorithms {
 }
 
 impl Algorithms {
-    pub(crate) fn new(spec: KeySpec, usage: KeyUsage) -> Self {
+    pub(crate) fn new(KeyProperties { spec, usage, origin, .. }: KeyProperties) -> Self {
         let mut all = Self::default();
         match usage {
             KeyUsage::EncryptDecrypt => {
@@ -153,8 +186,10 @@ impl Algorithms {
                 all.encryption = names.map(str::to_owned).collect();
             }
             KeyUsage::SignVerify => {
-                let names = spec.signing_algorithms().iter().map(|algorithm| algorithm.name());
-                all.signing = names.map(str::to_owned).collect();
+                let offered = spec.signing_algorithms().iter();
+                let offered =
+                    offered.filter(|it| origin != Origin::ExternalKeyStore || it.suits_key_store());
+                all.signing = offered.map(|algorithm| algorithm.name().to_owned()).collect();
             }
             KeyUsage::GenerateVerifyMac => {
                 let names = spec.mac_algorithms().iter().map(|algorithm| algorithm.name());

@@ -21,6 +21,7 @@ pub(super) use crate::model::refusal::certificate::CertificateRefusal;
 pub(super) use crate::model::refusal::integration::IntegrationRefusal;
 pub(super) use crate::model::refusal::invalid::Invalid;
 pub(super) use crate::model::refusal::journal::JournalRefusal;
+pub(super) use crate::model::refusal::key_store::KeyStoreRefusal;
 pub(super) use crate::model::refusal::link::LinkRefusal;
 pub(super) use crate::model::refusal::mark::MarkRefusal;
 pub(super) use crate::model::refusal::stored_key::StoredKeyRefusal;

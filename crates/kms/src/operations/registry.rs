@@ -4,8 +4,8 @@
 use super::access::{approvals, mfa, principals, roles, settings};
 use super::{
     accounts, admin, aliases, certificates, encryption, grants, identity, import, journal,
-    key_agreement, keys, links, policies, replication, residency, rotation, search, services,
-    signing, stored_keys, tags, unsupported,
+    key_agreement, key_stores, keys, links, policies, replication, residency, rotation, search,
+    services, signing, stored_keys, tags,
 };
 use crate::engine::request::Request;
 use crate::model::refusal::Refusal;

@@ -24,9 +24,9 @@ use crate::engine::context::RequestContext;
 use crate::engine::reads::erasure::AWAITING;
 use crate::engine::reads::{ALIASES_MAX, key_record_id, tombstone_record_id};
 use crate::engine::request::{Request, RequestKind};
-use crate::model::material::Material;
+use crate::model::key_store::ObjectInUse;
 use crate::model::period::after_days;
-use crate::model::records::{Rotation, new_version};
+use crate::model::records::Rotation;
 use crate::model::stored_key::StoredKeyId;
 use crate::operations::import::delete_expired_material;
 use crate::operations::policies::annotate_replaced_policy;
@@ -236,9 +236,7 @@ impl ReadOperation for ScheduledAction {
 
 fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
     let mut stored = key.to_stored();
-    let material = Material::generate(key.spec, key.usage, txn.entropy);
-    let mode = txn.reads.journal_mode()?;
-    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms, mode);
+    let next = txn.generate_version(&stored)?;
     stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
     if let Some(rotation) = &mut stored.rotation {
         rotation.next_ms = after_days(txn.now_ms, rotation.period_days);
@@ -263,7 +261,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
     }
     annotate_replaced_policy(txn, key)?;
     let record = key_record_id(key.id);
-    txn.delete(record);
+    txn.delete_key(key)?;
     for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {
         for child in txn.reads.children(ChildSet::new(record, kind), limit) {
             txn.delete(child);
@@ -281,6 +279,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
         destroyed_ms: txn.now_ms,
         domain_key: txn.keyring.domain_key_epoch(),
         copy_ids: key.copies.iter().flat_map(|it| it.used_ids()).map(|id| id.0).collect(),
+        objects: key.objects().iter().map(ObjectInUse::to_stored).collect(),
         ..record::Tombstone::default()
     };
     if txn.reads.has(Feature::Erasure)? {

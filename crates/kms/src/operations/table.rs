@@ -290,18 +290,18 @@ macro_rules! operation_table {
             /// A step of the exchange about a key with a linked domain.
             kms SynchronizeMultiRegionKey: internal, scope Domain, roles [];
 
-            // Not supported: custom key stores.
-            kms CreateCustomKeyStore: read(unsupported::CreateCustomKeyStore::parse),
+            // Key stores. Policies could name these actions before any feature level.
+            kms CreateCustomKeyStore: write(key_stores::CreateCustomKeyStore::parse),
                 scope Account, roles [KeyAdministrator];
-            kms DescribeCustomKeyStores: read(unsupported::DescribeCustomKeyStores::parse),
+            kms DescribeCustomKeyStores: list(key_stores::DescribeCustomKeyStores::parse),
                 scope Account, roles [KeyAdministrator, KeyUser, Auditor];
-            kms ConnectCustomKeyStore: read(unsupported::ManageCustomKeyStore::parse_connect),
+            kms ConnectCustomKeyStore: write(key_stores::ConnectCustomKeyStore::parse),
                 scope Account, roles [KeyAdministrator];
-            kms DisconnectCustomKeyStore: read(unsupported::ManageCustomKeyStore::parse_disconnect),
+            kms DisconnectCustomKeyStore: write(key_stores::DisconnectCustomKeyStore::parse),
                 scope Account, roles [KeyAdministrator];
-            kms UpdateCustomKeyStore: read(unsupported::ManageCustomKeyStore::parse_update),
+            kms UpdateCustomKeyStore: write(key_stores::UpdateCustomKeyStore::parse),
                 scope Account, roles [KeyAdministrator];
-            kms DeleteCustomKeyStore: read(unsupported::ManageCustomKeyStore::parse_delete),
+            kms DeleteCustomKeyStore: write(key_stores::DeleteCustomKeyStore::parse),
                 scope Account, roles [KeyAdministrator];
         }
     } };

@@ -10,6 +10,8 @@ use crate::ciphertext::xks::XksCiphertext;
 use crate::engine::request::{Request, RequestKind};
 use crate::model::material::Material;
 use crate::model::refusal::bounds::{check_len, truncated};
+use crate::operations::encryption::try_versions;
+use crate::operations::metadata::describe_with_store;
 use crate::operations::prelude::*;
 
 /// The size that the specification demands for a plaintext.
@@ -145,7 +147,8 @@ impl ReadOperation for XksOperation {
         match &self.call {
             XksCall::Health => Ok(Response::Done),
             XksCall::Describe(key) => {
-                let key_metadata = Some(txn.find_key(key)?.metadata(txn.domain));
+                let key = txn.find_key(key)?;
+                let key_metadata = Some(describe_with_store(txn, &key)?);
                 Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata }))
             }
             XksCall::Encrypt { key, aad, plaintext } => encrypt(txn, key, aad, plaintext),
@@ -162,16 +165,28 @@ fn encrypt(
 ) -> Result<Response, Abort> {
     let key = txn.find_usable_key(key, KeyUsage::EncryptDecrypt, Action::Encrypt)?;
     let (number, version) = txn.current_version(&key)?;
-    let material = version.material.as_ref().and_then(Material::symmetric);
-    let material = material.ok_or_else(|| not_symmetric(&key))?;
+    let material = version.material.as_ref().ok_or_else(|| not_symmetric(&key))?;
+    let parts = match material {
+        Material::Symmetric(material) => {
+            XksCiphertext::encrypt((key.id, number), material, aad, plaintext, txn.entropy)
+        }
+        Material::StoreHalf { key: half, secret } => {
+            let device = txn.device_of_store_key(&key)?;
+            // The nonce stays across decisions, and so does the plaintext.
+            let nonce = txn.salt();
+            let ask = |challenge| device.mac(secret, challenge);
+            XksCiphertext::encrypt_with_store((key.id, number), half, aad, plaintext, &nonce, ask)?
+        }
+        _ => return Err(not_symmetric(&key).into()),
+    };
     txn.add_parameter(KEY_VERSION, number.to_string());
-    let parts = XksCiphertext::encrypt((key.id, number), material, aad, plaintext, txn.entropy);
     // The integrity value in the answer promises AWS that these bytes decrypt.
     let integrity_value = sha256(&[aad, &parts.metadata, &parts.iv, &parts.ciphertext, &parts.tag]);
-    match parts.decrypt(key.id, material, aad).is_some_and(|again| again.ct_eq(plaintext.expose()))
-    {
-        true => Ok(Response::XksEncrypt { parts, integrity_value }),
-        false => Err(DecideError::RoundTrip.into()),
+    match decrypt_parts(txn, &key, material, aad, &parts)? {
+        Some(again) if again.ct_eq(plaintext.expose()) => {
+            Ok(Response::XksEncrypt { parts, integrity_value })
+        }
+        _ => Err(DecideError::RoundTrip.into()),
     }
 }
 
@@ -185,15 +200,30 @@ fn decrypt(
     if key.spec != KeySpec::SymmetricDefault {
         return Err(not_symmetric(&key).into());
     }
-    let mut versions = key.versions_numbered(parts.version().ok_or(Refusal::InvalidCiphertext)?);
-    let plaintext = versions
-        .find_map(|version| parts.decrypt(key.id, version.material.as_ref()?.symmetric()?, aad))
-        .ok_or(Refusal::InvalidCiphertext)?;
+    let number = parts.version().ok_or(Refusal::InvalidCiphertext)?;
+    let decrypted = try_versions(&key, number, |it| decrypt_parts(txn, &key, it, aad, parts))?;
+    let (plaintext, _) = decrypted.ok_or(Refusal::InvalidCiphertext)?;
     Ok(Response::Decrypt(v1::DecryptResponse {
         key_id: txn.key_arn(&key),
         plaintext: plaintext.expose().to_vec(),
         ..Default::default()
     }))
+}
+
+fn decrypt_parts(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRecord,
+    material: &Material,
+    aad: &[u8],
+    parts: &XksCiphertext,
+) -> Result<Option<Secret>, Abort> {
+    match material {
+        Material::StoreHalf { key: half, secret } => {
+            let device = txn.device_of_store_key(key)?;
+            parts.decrypt_with_store(key.id, half, aad, |challenge| device.mac(secret, challenge))
+        }
+        material => Ok(material.symmetric().and_then(|it| parts.decrypt(key.id, it, aad))),
+    }
 }
 
 fn not_symmetric(key: &KeyRecord) -> Refusal {

@@ -16,7 +16,6 @@ mod region;
 pub(crate) mod stored_key;
 #[cfg(test)]
 mod tests;
-mod unsupported;
 
 pub use account::{ACCOUNT_NAME_BYTES_MAX, AccountName};
 pub use grant::{GrantConstraints, GrantName, GrantToken, GrantTokens};
@@ -34,7 +33,6 @@ pub use payload::{
 pub use policy::{PolicyDocument, PolicyName};
 pub use principal::{PrincipalRef, RequestId};
 pub use region::RegionName;
-pub use unsupported::KeyStoreName;
 
 pub use crate::model::grant::{GrantId, GrantOperation, GrantOperations};
 pub use crate::model::key_state::SEARCHED_STATES;

@@ -205,7 +205,6 @@ fn no_mutation_is_read_only_and_every_use_of_a_key_is() {
         changing_reads
             .extend((matches!(kind, "read" | "list") && !is_read_only).then(|| action.name()));
     }
-    changing_reads.retain(|name| !name.ends_with("CustomKeyStore"));
     let about_credentials = [
         "CreateEnrolmentToken",
         "CreateIssuingCa",

@@ -316,11 +316,17 @@ fn add_names(requests: &mut Vec<Request>, key: &str, alias: &str) {
             ..Default::default()
         },
         v1::UpdatePrimaryRegionRequest { key_id, primary_region: "us".to_owned() },
-        v1::CreateCustomKeyStoreRequest { custom_key_store_name: "store".to_owned() },
+        v1::CreateCustomKeyStoreRequest {
+            custom_key_store_name: "store".to_owned(),
+            ..Default::default()
+        },
         v1::DescribeCustomKeyStoresRequest::default(),
         v1::ConnectCustomKeyStoreRequest { custom_key_store_id: store.clone() },
         v1::DisconnectCustomKeyStoreRequest { custom_key_store_id: store.clone() },
-        v1::UpdateCustomKeyStoreRequest { custom_key_store_id: store.clone() },
+        v1::UpdateCustomKeyStoreRequest {
+            custom_key_store_id: store.clone(),
+            ..Default::default()
+        },
         v1::DeleteCustomKeyStoreRequest { custom_key_store_id: store },
     ];
 }

@@ -20,6 +20,7 @@ mod imported_life;
 mod integrations;
 mod isolation;
 mod journal;
+mod key_stores;
 mod keys;
 mod kinds;
 mod life;

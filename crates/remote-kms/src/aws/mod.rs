@@ -1,4 +1,4 @@
-//! Encrypt and Decrypt at an AWS KMS endpoint: JSON over HTTP, signed with SigV4.
+//! Encrypt, Decrypt and GenerateMac at an AWS KMS endpoint: JSON over HTTP, signed with SigV4.
 
 pub(crate) mod credentials;
 mod http_client;
@@ -19,13 +19,13 @@ use serde_json::{Value, json};
 use self::credentials::AwsCredentials;
 use self::http_client::{HttpClient, HttpOptions};
 use self::sources::fetch_credentials;
-use crate::error::KmsError;
+use crate::error::{CallError, KmsError};
 use crate::settings::{AwsSettings, ServiceUrl};
 
 /// The pauses before the second and the third attempt. The AWS SDKs also make three attempts.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
 
-/// The credentials and the connection for one operation.
+/// Credentials, and a pool of connections.
 pub(crate) struct AwsSession {
     key: KmsKeyArn,
     endpoint: ServiceUrl,
@@ -70,6 +70,18 @@ impl AwsSession {
         plaintext.await.map(Secret::from_vec)
     }
 
+    /// `key` may be any key in the region of the session's own key.
+    pub(crate) async fn generate_mac(
+        &self,
+        key: &KmsKeyArn,
+        message: &[u8],
+    ) -> Result<Secret, CallError> {
+        let message = STANDARD.encode(message);
+        let body =
+            json!({ "KeyId": key.as_str(), "MacAlgorithm": "HMAC_SHA_256", "Message": message });
+        self.exchange("GenerateMac", &body, "Mac").await.map(Secret::from_vec)
+    }
+
     /// Sends the bytes of the field `input`, and returns the bytes of the field `output`.
     async fn call(
         &self,
@@ -80,6 +92,15 @@ impl AwsSession {
     ) -> Result<Vec<u8>, KmsError> {
         let mut body = json!({ "KeyId": self.key.as_str(), "EncryptionContext": context.pairs() });
         body[input] = STANDARD.encode(bytes).into();
+        self.exchange(operation, &body, output).await.map_err(CallError::into_reason)
+    }
+
+    async fn exchange(
+        &self,
+        operation: &str,
+        body: &Value,
+        output: &str,
+    ) -> Result<Vec<u8>, CallError> {
         let body = body.to_string().into_bytes();
         let mut sent = self.send(operation, &body).await;
         for pause in RETRY_PAUSES {
@@ -92,11 +113,16 @@ impl AwsSession {
         let (response, endpoint) = (sent?, &self.endpoint);
         if response.status != StatusCode::OK {
             let reason = describe_refusal(&response, self.credentials.session_token.as_deref());
-            return Err(KmsError::new(format!("{endpoint} refused {operation}: {reason}")));
+            let reason = KmsError::new(format!("{endpoint} refused {operation}: {reason}"));
+            return Err(match is_transient(&response) {
+                true => CallError::Failed(reason),
+                false => CallError::Refused(reason),
+            });
         }
         let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         json[output].as_str().and_then(|text| STANDARD.decode(text).ok()).ok_or_else(|| {
-            KmsError::new(format!("{endpoint} sent no {output}; check that the endpoint is a KMS"))
+            let text = format!("{endpoint} sent no {output}; check that the endpoint is a KMS");
+            KmsError::new(text).into()
         })
     }
 
@@ -117,6 +143,9 @@ impl AwsSession {
 }
 
 fn is_transient(response: &OutboundResponse) -> bool {
+    if response.status == StatusCode::OK {
+        return false;
+    }
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     response.status.is_server_error()
         || response.status == StatusCode::TOO_MANY_REQUESTS

@@ -81,6 +81,14 @@ pub enum ConfigError {
         /// The mistake.
         source: TimeError,
     },
+    /// A section with a name of the user's choice has an unknown, missing or mistyped setting.
+    #[error("[{section:.100}]: {problem:.500}")]
+    Section {
+        /// The whole name.
+        section: String,
+        /// The mistake.
+        problem: String,
+    },
     /// Like [`Self::Value`], for a setting that several sections have.
     #[error("{key} = {value}: {expected}")]
     NestedValue {

@@ -10,6 +10,7 @@ mod backup;
 mod balancer;
 pub(crate) mod drill;
 mod error;
+mod key_stores;
 mod limits;
 pub(crate) mod link_tls;
 mod listeners;
@@ -20,7 +21,10 @@ mod raft;
 mod real_path;
 mod restart_readiness;
 mod seal;
+#[cfg(test)]
+mod tests;
 mod tls;
+mod token;
 
 use std::net::SocketAddr;
 use std::num::NonZero;
@@ -28,17 +32,20 @@ use std::path::{Path, PathBuf};
 
 use conclave_backup::Location;
 use conclave_input::{InputError, Limit, read_text, syntax_error};
+use conclave_key_store::StoreSettings;
 use conclave_memory::PageKind;
 use conclave_neighbour::Neighbour;
 use conclave_pki::TlsFiles;
 use conclave_pki::domain::DomainId;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use self::audit::{Audit, Destination, RawAudit};
 use self::backup::RawBackup;
 use self::balancer::{BalancerSettings, RawDrain};
 use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
+use self::key_stores::{RawKeyStores, check_against_node, check_key_stores};
 pub(crate) use self::limits::Limits;
 use self::limits::RawLimits;
 use self::listeners::{ListenerAddresses, RawListener, RawSigv4, XksSettings, parse_listener};
@@ -99,6 +106,8 @@ struct RawConfig {
     drill: RawDrill,
     #[serde(default)]
     seal: RawSeal,
+    #[serde(default)]
+    key_stores: RawKeyStores,
 }
 
 /// The validated configuration of a node.
@@ -156,6 +165,8 @@ pub struct Config {
     pub drill: DrillSettings,
     /// The protection of this node's share on disk.
     pub seal: Seal,
+    /// The sections `[key_stores.NAME]`, sorted by name.
+    pub key_stores: Vec<StoreSettings>,
     /// The settings that do something else than they seem to.
     pub warnings: Warnings,
 }
@@ -173,10 +184,7 @@ impl Config {
     /// # Errors
     /// If the file cannot be read or parsed, or a value is out of range.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = Self::read_text(path).map_err(|error| match error {
-            InputError::Io { path, source } => ConfigError::Read { path, source },
-            other => ConfigError::Content(other),
-        })?;
+        let text = read_file(path)?;
         let base_dir = path.parent().unwrap_or(Path::new("."));
         Self::parse(&text, path, base_dir)
     }
@@ -195,11 +203,7 @@ impl Config {
     }
 
     pub(crate) fn parse(text: &str, path: &Path, base_dir: &Path) -> Result<Self, ConfigError> {
-        let raw: RawConfig = toml::from_str(text).map_err(|error| ConfigError::Parse {
-            path: path.to_owned(),
-            problem: syntax_error(text, error.span().unwrap_or_default().start, error.message()),
-            reason: error.message().to_owned(),
-        })?;
+        let raw: RawConfig = parse_toml(text, path)?;
         let data_dir = base_dir.join(raw.data_dir);
         let trusted = |key, given: Option<PathBuf>, default: &str| {
             let path = base_dir.join(given.unwrap_or_else(|| default.into()));
@@ -237,6 +241,7 @@ impl Config {
                 "/run/conclave/start-code",
             )?,
             seal: Seal::check(raw.seal, base_dir, &seal_file, &mut warnings)?,
+            key_stores: check_key_stores(raw.key_stores, &|path| trusted("", Some(path), "").ok())?,
             path: path.to_owned(),
             data_dir,
             domain: raw.domain_id.map(|text| parse_domain_id(&text)).transpose()?,
@@ -265,6 +270,7 @@ impl Config {
         if let Some(archive) = &config.audit.archive {
             archive.check_against(config.backup.as_ref())?;
         }
+        check_against_node(&mut config.key_stores, &config.seal, config.domain)?;
         config.warn_across_sections(base_dir);
         Ok(config)
     }
@@ -319,6 +325,36 @@ impl Config {
     }
 }
 
+/// Reads only the sections `[key_stores.NAME]` of a file, such as a node's configuration.
+///
+/// # Errors
+/// If the file cannot be read or parsed, or one of these sections is invalid.
+pub fn read_key_stores_file(path: &Path) -> Result<Vec<StoreSettings>, ConfigError> {
+    #[derive(Deserialize)]
+    struct Sections {
+        #[serde(default)]
+        key_stores: RawKeyStores,
+    }
+    let sections: Sections = parse_toml(&read_file(path)?, path)?;
+    let base_dir = path.parent().unwrap_or(Path::new("."));
+    check_key_stores(sections.key_stores, &|file| Some(base_dir.join(file)))
+}
+
+fn read_file(path: &Path) -> Result<String, ConfigError> {
+    Config::read_text(path).map_err(|error| match error {
+        InputError::Io { path, source } => ConfigError::Read { path, source },
+        other => ConfigError::Content(other),
+    })
+}
+
+fn parse_toml<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
+    toml::from_str(text).map_err(|error| ConfigError::Parse {
+        path: path.to_owned(),
+        problem: syntax_error(text, error.span().unwrap_or_default().start, error.message()),
+        reason: error.message().to_owned(),
+    })
+}
+
 fn parse_domain_id(text: &str) -> Result<DomainId, ConfigError> {
     let expected =
         "takes a domain id: 32 hexadecimal digits, as `conclave operator init` printed them";
@@ -341,151 +377,4 @@ fn check_zone(value: String) -> Result<String, ConfigError> {
         return Ok(value);
     }
     Err(ConfigError::Value { key: "zone", value, expected: "takes up to 63 of a-z, 0-9 and '-'" })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const GOOD: &str = r#"
-        data_dir = "data"
-        zone = "eu-west"
-        api = { listen = "127.0.0.1:7400" }
-        peer = { listen = "0.0.0.0:7401", advertise = "n1.example.test:7401" }
-        tls = { ca = "ca.pem", cert = "/etc/n1.pem", key = "n1.key" }
-    "#;
-
-    fn parse(text: &str) -> Result<Config, ConfigError> {
-        Config::parse(text, Path::new("/etc/conclave/c.toml"), Path::new("/etc/conclave"))
-    }
-
-    #[test]
-    fn a_missing_directory_does_not_hide_a_path_into_the_data_directory() {
-        let error = parse(&format!("cache_dir = 'missing/../data/x'\n{GOOD}")).unwrap_err();
-        assert!(error.to_string().contains("outside data_dir"), "{error}");
-    }
-
-    #[test]
-    fn relative_paths_are_relative_to_the_file() {
-        let config = parse(GOOD).unwrap();
-        assert_eq!(config.data_dir, Path::new("/etc/conclave/data"));
-        assert_eq!(config.tls.cert, Path::new("/etc/n1.pem"));
-        assert_eq!(config.peer.advertise, "n1.example.test:7401");
-    }
-
-    #[test]
-    fn every_setting_of_release_b0f2417_is_accepted() {
-        let old = include_str!("b0f2417.toml");
-        for (from, to) in [
-            ("", ""),
-            ("token_label = \"n1\"", "token_serial = \"0123456789abcdef\""),
-            ("token_label = \"n1\"", "slot = 0"),
-            ("pin_file", "pin_env"),
-            ("pin_file", "pin_credential"),
-        ] {
-            let warnings = parse(&old.replacen(from, to, 1)).unwrap().warnings;
-            let region = warnings.iter().find(|(key, _)| *key == "region");
-            assert!(region.is_some_and(|(_, text)| text.contains("--region")), "{warnings:?}");
-        }
-    }
-
-    #[test]
-    fn an_ambiguous_duration_is_named() {
-        let with_age = |age| parse(&format!("{GOOD}\nrestart_readiness.proof_age_max = '{age}'"));
-        let released = with_age("3M").unwrap();
-        assert_eq!(released.restart_readiness.proof_age_max.as_secs(), 3 * 2_630_016);
-        let mut warnings = released.warnings.iter();
-        assert!(warnings.any(|(_, text)| text.starts_with("counts as 3months, but M could")));
-        for (age, cause) in [("30M", "minutes or months"), ("30", "no unit"), ("3y", "to 730d")] {
-            let error = with_age(age).unwrap_err().to_string();
-            assert!(error.contains("proof_age_max") && error.contains(cause), "{error}");
-        }
-    }
-
-    #[test]
-    fn an_invalid_value_is_refused_with_its_key() {
-        for (from, to, names) in [
-            ("zone", "znoe", "znoe"),
-            ("data_dir", "cache_dir = 'data'\ndata_dir", "cache_dir"),
-            (
-                "data_dir",
-                "start_code_file = '/etc/../etc/conclave/data/code'\ndata_dir",
-                "start_code_file",
-            ),
-            ("data_dir", "worker_threads = 0\ndata_dir", "worker_threads"),
-            ("127.0.0.1:7400", "0.0.0.0:7400", "api.advertise"),
-            ("127.0.0.1:7400", "localhost", "api.listen"),
-            ("eu-west", "EU", "zone"),
-        ] {
-            let error = parse(&GOOD.replace(from, to)).unwrap_err().to_string();
-            assert!(error.contains(names), "{error}");
-        }
-        let slow = format!("{GOOD}\nraft = {{ heartbeat_ms = 500 }}");
-        assert!(parse(&slow).unwrap_err().to_string().contains("heartbeat_ms"));
-    }
-
-    #[test]
-    fn a_value_that_cannot_mean_what_was_written_starts_with_a_warning() {
-        let warned = |text: &str| -> Vec<&str> {
-            parse(text).unwrap().warnings.iter().map(|(key, _)| key).collect()
-        };
-        let hsm = "pkcs11 = { module = '/m.so', slot = 0, pin_env = 'PIN' }";
-        for (line, keys) in [
-            ("", &[][..]),
-            ("log.level = 'warning'", &["log.level"]),
-            ("cache_dir = '~/cache'", &["cache_dir"]),
-            ("start_code_file = '$RUNTIME_DIRECTORY/code'", &["start_code_file"]),
-            ("backup = { to = 's3://bucket/a:b', every = '1day' }", &[]),
-            ("backup.to = 's3:/bucket'", &["backup.to"]),
-            ("backup.to = 'host:/backups'", &["backup.to"]),
-            ("backup = { to = '/backups/a:b', every = '10M' }", &["backup.every"]),
-            ("sigv4.listen = '127.0.0.1:0'", &["sigv4.listen"]),
-            ("probe = { listen = '[::1]:7402', allow_remote = true }", &["probe.allow_remote"]),
-            (&format!("seal = {{ {hsm} }}"), &["seal.type"]),
-            (&format!("seal = {{ type = 'operator', {hsm} }}"), &[]),
-        ] {
-            assert_eq!(warned(&format!("{GOOD}\n{line}")), keys, "{line}");
-        }
-        assert_eq!(warned(&GOOD.replace("n1.example.test", "[::]")), ["peer.advertise"]);
-    }
-
-    #[test]
-    fn limits_are_bounded_and_fit_together() {
-        let with = |limits: &str| parse(&format!("{GOOD}\nlimits = {{ {limits} }}"));
-        let few = with("connections = 64").unwrap().limits;
-        assert_eq!((few.connections, few.connections_per_address), (64, 64));
-        for (limits, names) in [
-            ("connections = 1", "limits.connections"),
-            ("connections = 64, connections_per_address = 65", "connections_per_address"),
-            ("requests_per_second = 0", "requests_per_second"),
-            ("burst = 1_000_001", "burst"),
-            ("account_requests_per_second = 0", "account_requests_per_second"),
-            ("brust = 1", "brust"),
-        ] {
-            let error = with(limits).unwrap_err().to_string();
-            assert!(error.contains(names), "{error}");
-        }
-    }
-
-    #[test]
-    fn secrets_use_the_best_pages_by_default() {
-        let with = |pages: &str| parse(&format!("{GOOD}\nmemory = {{ secret_pages = {pages:?} }}"));
-        assert_eq!(parse(GOOD).unwrap().secret_pages, PageKind::Secret);
-        assert_eq!(with("mlock").unwrap().secret_pages, PageKind::Locked);
-        assert!(with("heap").unwrap_err().to_string().contains("secret_pages"));
-    }
-
-    #[test]
-    fn the_probe_is_off_and_loopback_only_by_default() {
-        let with = |probe: &str| parse(&format!("{GOOD}\nprobe = {{ {probe} }}"));
-        assert_eq!(parse(GOOD).unwrap().probe, None);
-        let probe = with(r#"listen = "127.0.0.1:7402""#).unwrap().probe.unwrap();
-        assert!(!probe.metrics);
-        for remote in ["0.0.0.0:7402", "[::]:7402", "10.0.0.1:7402"] {
-            let error = with(&format!("listen = {remote:?}")).unwrap_err().to_string();
-            assert!(error.contains("allow_remote"), "{error}");
-            with(&format!("listen = {remote:?}, allow_remote = true")).unwrap();
-        }
-        assert!(with("metrics = true").is_err());
-    }
 }

@@ -6,6 +6,7 @@
 
 mod addresses;
 mod key_file;
+mod key_stores;
 mod kms;
 mod links;
 mod member;
@@ -59,6 +60,7 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     storage::check_remote_targets(&config, &mut warnings);
     links::check_link_files(&config, &mut warnings);
     key_file::check_key_file(&config, &node, &mut warnings)?;
+    key_stores::check_store_files(&config, &mut warnings);
     kms::check_kms_keys(&config, &node, &mut warnings);
     for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
         if let Some(text) = describe_unread_certificates(file) {

@@ -29,7 +29,8 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::ResetMfa | A::PutAccessSettings | A::UpdateAccount | A::RemoveIssuer
         | A::UnfollowIssuer | A::EndIssuerSessions | A::RemoveTrust | A::RemoveService
         | A::SuspendLink | A::RemoveLink | A::RevokeCertificate
-        | A::RetireIssuingCa | A::SuspendAccount | A::ResumeAccount => Fate::Continues,
+        | A::RetireIssuingCa | A::SuspendAccount | A::ResumeAccount
+        | A::DisconnectCustomKeyStore | A::UpdateCustomKeyStore => Fate::Continues,
         // The way out may need a new auditor, an approval, or a CA or issuer that works.
         A::CreatePrincipal | A::SetPrincipalRoles | A::CreateEnrolmentToken | A::Approve
         | A::DeleteApproval | A::CreateIssuingCa | A::EnableIssuingCa
@@ -48,7 +49,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::GetKeyPolicy | A::ListGrants | A::ListRetirableGrants | A::ListStoredKeys
         | A::ListPrincipals | A::ListRoles | A::GetAccessSettings | A::ListApprovals
         | A::ListAccounts | A::ListIssuers | A::ListServices | A::ListLinks | A::ListCertificates
-        | A::GetIssuingCa | A::ListAudit => Fate::Rationed,
+        | A::GetIssuingCa | A::ListAudit | A::DescribeCustomKeyStores => Fate::Rationed,
         // While every use of a key fails, nobody can notice that a doomed key is still needed.
         A::ScheduleKeyDeletion | A::DestroyKey | A::DeleteImportedKeyMaterial
         | A::DeleteExpiredKeyMaterial | A::DestroyStoredKey | A::DeleteStoredKey
@@ -66,8 +67,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::GenerateMac | A::VerifyMac | A::DeriveSharedSecret | A::Encapsulate | A::Decapsulate
         | A::CreateStoredKey | A::GetStoredKey | A::CreateAlias | A::UpdateAlias | A::TagResource
         | A::UpdateKeyDescription | A::ReplicateKey | A::UpdatePrimaryRegion
-        | A::CreateCustomKeyStore | A::DescribeCustomKeyStores | A::ConnectCustomKeyStore
-        | A::DisconnectCustomKeyStore | A::UpdateCustomKeyStore
+        | A::CreateCustomKeyStore | A::ConnectCustomKeyStore
         | A::DeleteCustomKeyStore | A::RequestTrustPlan => Fate::Refused,
     }
 }

@@ -45,6 +45,8 @@ pub(crate) async fn stay_down_for_drill(certificates: &Arc<Certificates>) {
         warn!(drill = lease.drill_id, "drill: this node stays down until the lease ends");
         let reason = lease.wait_for_end(certificates, &|| {}).await;
         warn!(drill = lease.drill_id, reason, "drill: this node starts again");
+        // The processes of the key stores have ended with the old program, which cannot reap them.
+        while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
     }
 }
 

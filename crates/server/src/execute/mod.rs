@@ -17,5 +17,6 @@ pub(crate) mod refresh;
 mod refused_credential;
 pub(crate) mod request;
 pub(crate) mod restriction;
+pub(crate) mod store_questions;
 pub(crate) mod sweeps;
 pub(crate) mod system_events;

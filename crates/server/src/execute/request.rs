@@ -11,6 +11,7 @@
 //!
 //! A few requests about multi-region keys need a dry run in a linked domain before step 3, and wait
 //! for that domain before step 4 (`follow_up.rs`). A change may likewise wait for the journal.
+//! A key of a store needs the answer of its device before step 3 (`store_questions.rs`).
 //!
 //! Operators' commands, audit reads and the scheduler share steps 2 to 4 (`commit_request`).
 //!
@@ -22,8 +23,10 @@ use std::time::{Duration, Instant};
 
 use conclave_api::ExecutedRequest;
 use conclave_api::error::{ErrorKind, RequestError, internal, outcome_unknown, unavailable};
+use conclave_kms::key_stores::StoreQuestion;
 use conclave_kms::links::LinkQuestion;
 use conclave_kms::{Action, Caller, Decision, Plan, Request, Response};
+use conclave_proto::RefusalCause;
 use conclave_replica::{Arrival, Readiness};
 
 use crate::disk_space::actions::{Fate, fate_of};
@@ -40,6 +43,7 @@ use crate::execute::follow_up::{follow_up, wait_until_saved};
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
 use crate::execute::refused_credential::refuse_repetition;
 use crate::execute::restriction::{check_restriction, take_ration};
+use crate::execute::store_questions::ask_store;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::counters::RequestCounters;
@@ -51,10 +55,16 @@ const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 #[expect(clippy::large_enum_variant, reason = "a box would cost every request an allocation")]
 enum Progress {
     Committed(CommittedRequest),
-    /// Nothing is committed. The request needs the answer of a linked domain first.
-    AskLink(Box<LinkQuestion>),
+    /// Nothing is committed. The request needs an answer first.
+    Ask(Question),
     /// Nothing is committed. This node's records refuse the caller's credential.
     RefusedCredential,
+}
+
+/// A call that must end before the next decision.
+enum Question {
+    Link(Box<LinkQuestion>),
+    Store(Box<StoreQuestion>),
 }
 
 /// What a commit does beyond the ordinary.
@@ -137,7 +147,7 @@ async fn admit_and_commit(
                         continue;
                     }
                     Progress::Committed(outcome) => break outcome,
-                    Progress::AskLink(question) => question,
+                    Progress::Ask(question) => question,
                     Progress::RefusedCredential => {
                         // Boxed to keep the future of each request small.
                         Box::pin(refuse_repetition(node, &hosted, caller, &request)).await?;
@@ -153,8 +163,18 @@ async fn admit_and_commit(
             }
         };
         // The request keeps the answer, and so asks only once.
-        (node.hooks.ask_link)(node, &hosted, question).await;
+        match question {
+            Question::Link(question) => (node.hooks.ask_link)(node, &hosted, question).await,
+            Question::Store(question) => {
+                let holder = hosted.accounts.holder_of(caller);
+                // Boxed to keep the future of each request small.
+                Box::pin(ask_store(node, &hosted, holder, *question)).await;
+            }
+        }
     };
+    if outcome.reply.as_ref().is_err_and(|it| it.cause() == Some(RefusalCause::KeyStoreFailing)) {
+        hosted.key_stores.note_failure();
+    }
     let domain = hosted.domain_name();
     let is_change = outcome.is_change;
     let (mut response, revision) = outcome.into_response(&domain)?;
@@ -190,7 +210,7 @@ pub(crate) async fn commit_request(
         CommitOptions { voters, commits_refused_credential: true, arrival: Arrival::Alone };
     match advance_request(hosted, counters, caller, age, request, options).await? {
         Progress::Committed(outcome) => Ok(outcome),
-        Progress::AskLink(_) | Progress::RefusedCredential => {
+        Progress::Ask(_) | Progress::RefusedCredential => {
             Err(internal("only a client's request can end without a commit"))
         }
     }
@@ -210,7 +230,7 @@ async fn advance_request(
     match &outcome {
         Ok(Progress::Committed(done)) if done.reply.is_ok() => count(&counters.committed),
         Ok(Progress::Committed(_)) => count(&counters.refused),
-        Ok(Progress::AskLink(_) | Progress::RefusedCredential) => return outcome,
+        Ok(Progress::Ask(_) | Progress::RefusedCredential) => return outcome,
         Err(_) => count(&counters.unavailable),
     };
     if outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::OutcomeUnknown) {
@@ -260,8 +280,12 @@ async fn decide_and_commit(
             Decision::Plan(plan) => plan,
             // The error frees the principal's place in the queue for the time of the call.
             Decision::AskLink(asked) => {
-                question = Some(asked);
+                question = Some(Question::Link(asked));
                 return Err(unavailable("the request waits for a linked domain"));
+            }
+            Decision::AskStore(asked) => {
+                question = Some(Question::Store(asked));
+                return Err(unavailable("the request waits for a key store"));
             }
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
             // work leaves its result in `request`, where the next decision finds the result.
@@ -287,7 +311,7 @@ async fn decide_and_commit(
     .await;
     counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
     if let Some(question) = question {
-        return Ok(Progress::AskLink(question));
+        return Ok(Progress::Ask(question));
     }
     if is_credential_refused {
         return Ok(Progress::RefusedCredential);

@@ -279,6 +279,7 @@ impl HostedDomain {
         self.opened.send_replace(false);
         self.cache.clear();
         self.accounts.clear();
+        self.key_stores.stop_all();
         self.credentials.wipe_and_disconnect();
     }
 

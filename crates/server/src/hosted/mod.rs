@@ -7,12 +7,13 @@
 //! keys of the domain.
 //!
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring), `records` (reads
-//! of public records), `drills`, `kms_seal`, `region` and `restart_readiness`.
+//! of public records), `drills`, `key_stores`, `kms_seal`, `region` and `restart_readiness`.
 
 pub(crate) mod auto_seal;
 pub(crate) mod dealing_inputs;
 pub(crate) mod drills;
 pub(crate) mod hsm_token;
+mod key_stores;
 mod keys;
 mod kms_seal;
 mod progress;
@@ -47,6 +48,7 @@ use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
 use crate::issuer_table::IssuerTable;
 use crate::key_journal::JournalProgress;
+use crate::key_store_table::KeyStoreTable;
 use crate::peer::credentials::Credentials;
 
 /// How many audit entries may wait for the node to open. Further events appear only in the node's
@@ -77,6 +79,7 @@ pub(crate) struct HostedDomain {
     pub(crate) issuers: IssuerTable,
     pub(crate) journal: JournalProgress,
     pub(crate) accounts: AccountTable,
+    pub(crate) key_stores: KeyStoreTable,
     pub(crate) shipping_failures: ShippingFailures,
     /// The audit archive waits for a backup from this log index on, or 0.
     pub(crate) backup_wanted_from: AtomicU64,
@@ -139,6 +142,7 @@ impl HostedDomain {
             issuers: IssuerTable::default(),
             journal: JournalProgress::default(),
             accounts: AccountTable::default(),
+            key_stores: KeyStoreTable::new(config, credentials.name()),
             shipping_failures: ShippingFailures::default(),
             backup_wanted_from: AtomicU64::new(0),
             is_log_bounded: AtomicBool::new(false),

@@ -6,6 +6,7 @@
 mod activity;
 mod home_leader;
 mod key_catalog;
+mod key_stores;
 mod keyring;
 mod leader_health;
 mod record_check;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use self::activity::{SAMPLE_INTERVAL, sample_activity};
 use self::home_leader::keep_leader_at_home;
 use self::key_catalog::keep_key_catalog;
+use self::key_stores::watch_key_stores;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::{Reencryption, RetiredKeyCleanup};
 use self::renewal::start_renewal;
@@ -98,6 +100,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.run_job((both(), tasks.clone()), IssuerSupervisor::new);
     tasks.run_job(both(), KeySurveyor::new);
     tasks.keep_running("key catalog", both(), keep_key_catalog);
+    tasks.keep_running("key stores", both(), watch_key_stores);
     tasks.run_job(Arc::clone(hosted), IndexUpkeep::new);
     start_renewal(node, hosted, tasks);
     start_shipping(node, hosted, tasks);

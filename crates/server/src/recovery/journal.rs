@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 
 use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
+use crate::recovery::key_stores::list_needed_stores;
 use crate::recovery::locations::{Repositories, read_snapshot};
 use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput};
@@ -103,7 +104,8 @@ pub(super) async fn collect_saved_keys(
         }
         replayed = Some(opened.with_contents(contents, shares)?);
     }
-    Ok(SavedKeys { source: opened.summary.clone(), replayed, plan })
+    let key_stores = list_needed_stores(replayed.as_ref().unwrap_or(opened));
+    Ok(SavedKeys { source: opened.summary.clone(), replayed, plan, key_stores })
 }
 
 async fn open(

@@ -43,6 +43,7 @@ use crate::peer::dialer::Dialer;
 use crate::recovery::begin::{RecoveredDataDir, stage};
 use crate::recovery::error::RecoverError;
 use crate::recovery::journal::collect_saved_keys;
+use crate::recovery::key_stores::{NeededStores, list_needed_stores};
 use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{
     LockedSource, OpenedSource, RecoveryInput, SourceSummary, operator_record, roster,
@@ -141,6 +142,14 @@ impl Promotion {
         let saved =
             collect_saved_keys(&self.opened, repositories, operator_shares, options).await?;
         Ok(Arc::clone(self.target.options.saved_keys.insert(Arc::new(saved))))
+    }
+
+    /// The key stores that the promoted node needs, after the last [`Self::read_saved_keys`].
+    pub fn key_stores(&self) -> NeededStores {
+        match &self.target.options.saved_keys {
+            Some(saved) => saved.key_stores.clone(),
+            None => list_needed_stores(&self.opened),
+        }
     }
 
     /// Where [`Self::commit`] leaves the standby's old files.

@@ -4,6 +4,7 @@ use conclave_history::{JournalSummary, RestorePlan};
 use conclave_replica::recovery::RecoveryError;
 
 use crate::recovery::error::RecoverError;
+use crate::recovery::key_stores::NeededStores;
 use crate::recovery::source::{OpenedSource, SourceSummary};
 
 /// The verified changes and keys that one source lacks.
@@ -13,6 +14,8 @@ pub struct SavedKeys {
     /// The source after the replay. `None` if the domain has no journal.
     pub(super) replayed: Option<OpenedSource>,
     pub(super) plan: RestorePlan,
+    /// The key stores after the replay.
+    pub key_stores: NeededStores,
 }
 
 impl SavedKeys {

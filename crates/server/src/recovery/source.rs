@@ -75,6 +75,8 @@ pub struct SourceSummary {
     pub lost_audit_reason: String,
     /// Records of all kinds.
     pub records: usize,
+    /// Whether some of the records are key stores.
+    pub has_key_stores: bool,
     /// The members, by name.
     pub members: Vec<String>,
     /// The newest share epoch: the number of the newest root key.
@@ -191,7 +193,8 @@ impl LockedSource {
     /// Replays the source. `with_rules` also keeps the records for a check of the residency rules.
     pub(super) async fn read(&self, with_rules: bool) -> Result<SourceContents, RecoverError> {
         let is_for_rules = |kind| matches!(kind, Kind::Key | Kind::Residency);
-        let is_kept = |kind| kind < Kind::Key || with_rules && is_for_rules(kind);
+        let is_kept =
+            |kind| kind < Kind::Key || kind == Kind::KeyStore || with_rules && is_for_rules(kind);
         Ok(recovery::read_keeping(&self.source, is_kept).await?)
     }
 
@@ -256,6 +259,7 @@ impl LockedSource {
             lost_audit: contents.missing_audit.last().map(|gap| contents.audit_first..gap.end),
             lost_audit_reason: contents.gap_reason.clone().unwrap_or_default(),
             records: contents.records,
+            has_key_stores: !contents.keys.list(Kind::KeyStore, None, 1).is_empty(),
             members: roster.voters().iter().map(|member| member.name.clone()).collect(),
             voters: roster.voters().to_vec(),
             share_epoch: epochs.newest().number.0,

@@ -177,8 +177,11 @@ pub(super) fn sign_domain_proof(node: &Node, exporter: &[u8; 32]) -> Vec<u8> {
 /// connections, because handshakes would add load.
 pub(super) fn must_leave(node: &Node, response: &HttpResponse) -> bool {
     let is_old = response.extensions().get::<OldGroup>().is_some();
+    // Another node may reach the key store.
+    let lacks_store = || node.hosted().is_some_and(|hosted| hosted.key_stores.has_just_failed());
     node.gate.is_in_grace()
-        || (asks_for_retry(response) && (is_old || node.not_ready_reason().is_some()))
+        || (asks_for_retry(response)
+            && (is_old || node.not_ready_reason().is_some() || lacks_store()))
 }
 
 /// Whether the response is *unavailable* or *outcome unknown*. A unary gRPC method that fails has

@@ -24,7 +24,8 @@ use conclave_kms::AdminAction;
 use conclave_proto::peer::members_server::Members;
 use conclave_proto::peer::{
     AdmitRequest, AdmitResponse, CheckArchiveRequest, CheckArchiveResponse, DescribeRequest,
-    DescribeResponse, DrainRequest, DrainResponse, FetchIssuerKeysRequest, FetchIssuerKeysResponse,
+    DescribeResponse, DrainRequest, DrainResponse, ExamineStoreObjectRequest,
+    ExamineStoreObjectResponse, FetchIssuerKeysRequest, FetchIssuerKeysResponse,
     GetNodeInfoRequest, GetNodeInfoResponse, InitializeRequest, InitializeResponse, JoinRequest,
     JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest,
     ReleaseShareResponse, RemoveSenderRequest, RemoveSenderResponse, ShareChallengeRequest,
@@ -40,6 +41,7 @@ use tonic::{Request, Response, Status};
 
 use crate::admin::drain_command::apply_drain_request;
 use crate::audit::archiver::check_for_leader;
+use crate::execute::store_questions::examine_for_peer;
 use crate::hosted::HostedDomain;
 use crate::issuers::logins::fetch_for_follower;
 use crate::membership::add::add_node_with_token;
@@ -337,6 +339,14 @@ impl Members for MembersApi {
     ) -> Result<Response<CheckArchiveResponse>, Status> {
         let (node, hosted, _) = self.check_target_and_caller(&request)?;
         Ok(Response::new(check_for_leader(&node, &hosted, request.get_ref()).await?))
+    }
+
+    async fn examine_store_object(
+        &self,
+        request: Request<ExamineStoreObjectRequest>,
+    ) -> Result<Response<ExamineStoreObjectResponse>, Status> {
+        let (_, hosted, _) = self.check_target_and_caller(&request)?;
+        Ok(Response::new(examine_for_peer(&hosted, request.get_ref()).await?))
     }
 
     async fn fetch_issuer_keys(

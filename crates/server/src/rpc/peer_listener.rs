@@ -51,7 +51,8 @@ const WITHOUT_PROOF: [&str; 8] = [
     "/conclave.peer.v1.Members/NodeStatus",
 ];
 /// The requests that also require membership. A removed node may still have a valid root key.
-const FOR_MEMBERS: [&str; 5] = [
+const FOR_MEMBERS: [&str; 6] = [
+    "/conclave.peer.v1.Members/ExamineStoreObject",
     "/conclave.peer.v1.Members/RemoveSender",
     "/conclave.peer.v1.Replication/Propose",
     "/conclave.peer.v1.Replication/ReadIndex",

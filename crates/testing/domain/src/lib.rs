@@ -11,12 +11,13 @@ use conclave_input::time::now_ms;
 use conclave_kms::identity::{HiddenCause, MissingKey};
 use conclave_kms::{
     AccessKeyId, Cache, Caller, DecideError, DomainInfo, Refusal, Request, RequestContext,
-    Response, decide_blocking, find_access_key, replay,
+    Response, decide_with_devices, find_access_key, replay,
 };
 use conclave_proto::{audit, record, seal::SignedApproval, v1};
 use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, RecoveryKind, SealKind, init_domain};
 use conclave_seal::{approval, operator_share::OperatorShare};
 use conclave_store::{FEATURE_LEVEL, MemoryStore, Outcome, feature_level};
+pub use conclave_test_devices::{Devices, PIN};
 use conclave_transport::RemoteAddress;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -33,6 +34,8 @@ pub struct TestDomain {
     pub unauthenticated: AtomicU64,
     /// The number of requests that the rate limit still admits.
     pub admissions_left: AtomicU64,
+    /// The key stores.
+    pub devices: Devices,
 }
 
 struct DomainState {
@@ -40,6 +43,7 @@ struct DomainState {
     keyring: Keyring,
     shares: Vec<OperatorShare>,
     cache: Cache,
+    devices: Devices,
     entropy: SeededEntropy,
     info: DomainInfo,
     entries: Vec<audit::Entry>,
@@ -56,8 +60,10 @@ impl Default for TestDomain {
 impl TestDomain {
     /// A domain at any feature level, for searches and for the tests of gates.
     pub fn at_level(level: u32) -> Self {
+        let state = DomainState::new(level);
         let domain = Self {
-            state: Mutex::new(DomainState::new(level)),
+            devices: state.devices.clone(),
+            state: Mutex::new(state),
             unauthenticated: 0.into(),
             admissions_left: u64::MAX.into(),
         };
@@ -250,6 +256,7 @@ impl DomainState {
             shares: shares.collect::<Result<_, _>>().expect("our own shares"),
             keyring: created.keyring,
             cache: Cache::new(),
+            devices: Devices::default(),
             entropy,
             info: DomainInfo { name: input.domain_name, account: input.account },
             entries: Vec::new(),
@@ -282,7 +289,10 @@ impl DomainState {
         if let Some(error) = self.outage {
             return Err(error());
         }
-        let plan = decide_blocking(&mut self.context(caller), request).expect("a decision");
+        let devices = self.devices.clone();
+        let ask = &mut |question| devices.answer(question);
+        let plan =
+            decide_with_devices(&mut self.context(caller), request, ask).expect("a decision");
         let entry = self.keyring.decrypt_entry(&plan.body.audit).expect("our own entry").entry;
         // On a busy machine, a second look at the clock could make the decision too old.
         let decided_ms = plan.body.now_ms;

@@ -17,6 +17,10 @@ pub struct Faults {
     pub log_out_once: bool,
     /// Blocks calls until the flag is cleared.
     pub hang: bool,
+    /// Blocks only the next call, for ever.
+    pub hang_once: bool,
+    /// Kills the calling process with SIGKILL.
+    pub crash: bool,
     /// Extra flags that `C_GetTokenInfo` reports.
     pub token_flags: u64,
     /// Lets the token choose the IV, and refuse an IV from the caller.
@@ -28,6 +32,29 @@ pub struct Faults {
     /// The `CKM_…` codes that `C_GetMechanismList` leaves out.
     pub hidden_mechanisms: Vec<u64>,
 }
+
+impl Faults {
+    /// No fault yet, and only `function` is affected.
+    pub fn on(function: &str) -> Self {
+        Self { functions: vec![function.to_owned()], ..Self::default() }
+    }
+}
+
+/// The functions that create, change, export or destroy an object, or change the token.
+const CHANGING_FUNCTIONS: [&str; 12] = [
+    "C_CopyObject",
+    "C_CreateObject",
+    "C_DeriveKey",
+    "C_DestroyObject",
+    "C_GenerateKey",
+    "C_GenerateKeyPair",
+    "C_InitPIN",
+    "C_InitToken",
+    "C_SetAttributeValue",
+    "C_SetPIN",
+    "C_UnwrapKey",
+    "C_WrapKey",
+];
 
 /// The writer of a control file.
 #[derive(Debug)]
@@ -59,7 +86,7 @@ impl Control {
         let text = format!(
             "write = {}\nfunctions = {}\ndelay_ms = {}\nfail_always = {}\nfail_once = {}\nhang = {}\n\
              token_flags = {:#x}\niv_by_token = {}\nlog_out_once = {}\nshort_pages = {}\n\
-             ignores_labels = {}\nhidden_mechanisms = {}\n",
+             ignores_labels = {}\nhidden_mechanisms = {}\nhang_once = {}\ncrash = {}\n",
             self.version.get(),
             faults.functions.join(","),
             faults.delay_ms,
@@ -72,6 +99,8 @@ impl Control {
             faults.short_pages,
             faults.ignores_labels,
             faults.hidden_mechanisms.iter().map(u64::to_string).collect::<Vec<_>>().join(","),
+            faults.hang_once,
+            faults.crash,
         );
         let temporary = self.path.with_extension("new");
         std::fs::write(&temporary, text).expect("the control file can be written");
@@ -82,6 +111,11 @@ impl Control {
     pub fn calls(&self) -> Vec<String> {
         let text = std::fs::read_to_string(calls_path(&self.path)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
+    }
+
+    /// The calls so far that can create, change, export or destroy an object.
+    pub fn changing_calls(&self) -> Vec<String> {
+        self.calls().into_iter().filter(|call| CHANGING_FUNCTIONS.contains(&&**call)).collect()
     }
 
     /// The number of calls to `function` so far.
@@ -113,6 +147,8 @@ pub(crate) fn read(path: &Path) -> (u64, Faults) {
             "fail_always" => faults.fail_always = code,
             "fail_once" => faults.fail_once = code,
             "hang" => faults.hang = value == "true",
+            "hang_once" => faults.hang_once = value == "true",
+            "crash" => faults.crash = value == "true",
             "token_flags" => faults.token_flags = code.unwrap_or(0),
             "iv_by_token" => faults.iv_by_token = value == "true",
             "log_out_once" => faults.log_out_once = value == "true",

@@ -1,6 +1,6 @@
 //! Test tools: SoftHSM tokens in temporary directories ([`softhsm`]), and a PKCS#11 proxy in front
 //! of SoftHSM that injects faults into single calls ([`control`]).
-//! [`swtpm`] runs software TPMs behind tpm2-pkcs11.
+//! [`swtpm`] runs software TPMs behind tpm2-pkcs11, and [`nss`] makes tokens of NSS.
 //!
 //! The proxy is this crate, built as a shared library ([`module_path`]). A process that loads the
 //! proxy needs two environment variables: [`CONTROL_VARIABLE`] and `SOFTHSM2_CONF`.
@@ -8,6 +8,7 @@
 use std::path::PathBuf;
 
 pub mod control;
+pub mod nss;
 mod proxy;
 pub mod softhsm;
 pub mod swtpm;

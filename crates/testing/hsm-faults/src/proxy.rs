@@ -1,5 +1,5 @@
-//! The PKCS#11 proxy: SoftHSM's function list, with a wrapper around every function that a node
-//! calls. The wrappers read the control file first.
+//! The PKCS#11 proxy: the real module's function list, with a wrapper around every function of
+//! PKCS#11 2.40. The wrappers read the control file first.
 #![allow(non_snake_case, reason = "the standard's names")]
 #![allow(clippy::too_many_arguments, reason = "the standard's functions")]
 #![allow(clippy::missing_safety_doc, reason = "PKCS#11 is the contract")]
@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use cryptoki_sys::*;
 use parking_lot::Mutex;
+use rustix::process::{Signal, getpid, kill_process};
 
 use crate::control::{self, Faults};
-use crate::{CONTROL_VARIABLE, softhsm};
+use crate::{CONTROL_VARIABLE, nss, softhsm};
 
 /// The function lists of SoftHSM and of the proxy. Both live as long as the process.
 struct FunctionLists {
@@ -64,6 +65,14 @@ fn log_call(function: &str) -> (u64, Faults) {
 fn inject_faults(function: &str) -> Option<CK_RV> {
     let (mut version, mut faults) = log_call(function);
     std::thread::sleep(Duration::from_millis(faults.delay_ms));
+    if faults.crash {
+        let _ = kill_process(getpid(), Signal::KILL);
+    }
+    if faults.hang_once && FAILED_VERSION.swap(version, Ordering::SeqCst) != version {
+        loop {
+            std::thread::park();
+        }
+    }
     while faults.hang {
         std::thread::sleep(Duration::from_millis(20));
         (version, faults) = control::read(&control_file());
@@ -98,7 +107,6 @@ macro_rules! forwarded {
 }
 
 forwarded! {
-    C_Initialize(args: CK_VOID_PTR);
     C_Finalize(reserved: CK_VOID_PTR);
     C_GetSlotList(present: CK_BBOOL, slots: CK_SLOT_ID_PTR, count: CK_ULONG_PTR);
     C_GetMechanismInfo(slot: CK_SLOT_ID, kind: CK_MECHANISM_TYPE, info: CK_MECHANISM_INFO_PTR);
@@ -124,6 +132,85 @@ forwarded! {
     C_DecryptInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE);
     C_Decrypt(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
         out_len: CK_ULONG_PTR);
+    // A node calls none of these. They are here for the log of calls.
+    C_GetInfo(info: CK_INFO_PTR);
+    C_GetSlotInfo(slot: CK_SLOT_ID, info: CK_SLOT_INFO_PTR);
+    C_InitToken(slot: CK_SLOT_ID, data: CK_BYTE_PTR, len: CK_ULONG, label: CK_BYTE_PTR);
+    C_InitPIN(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_SetPIN(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, other: CK_BYTE_PTR,
+        other_len: CK_ULONG);
+    C_CloseAllSessions(slot: CK_SLOT_ID);
+    C_GetOperationState(session: CK_SESSION_HANDLE, out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_SetOperationState(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG,
+        key: CK_OBJECT_HANDLE, other: CK_OBJECT_HANDLE);
+    C_Logout(session: CK_SESSION_HANDLE);
+    C_CreateObject(session: CK_SESSION_HANDLE, template: CK_ATTRIBUTE_PTR, count: CK_ULONG,
+        new: CK_OBJECT_HANDLE_PTR);
+    C_CopyObject(session: CK_SESSION_HANDLE, key: CK_OBJECT_HANDLE, template: CK_ATTRIBUTE_PTR,
+        count: CK_ULONG, new: CK_OBJECT_HANDLE_PTR);
+    C_GetObjectSize(session: CK_SESSION_HANDLE, key: CK_OBJECT_HANDLE, size: CK_ULONG_PTR);
+    C_SetAttributeValue(session: CK_SESSION_HANDLE, key: CK_OBJECT_HANDLE,
+        template: CK_ATTRIBUTE_PTR, count: CK_ULONG);
+    C_DigestInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR);
+    C_DigestKey(session: CK_SESSION_HANDLE, key: CK_OBJECT_HANDLE);
+    C_Verify(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, other: CK_BYTE_PTR,
+        other_len: CK_ULONG);
+    C_WrapKey(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE,
+        wrapped: CK_OBJECT_HANDLE, out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_UnwrapKey(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE,
+        data: CK_BYTE_PTR, len: CK_ULONG, template: CK_ATTRIBUTE_PTR, count: CK_ULONG,
+        new: CK_OBJECT_HANDLE_PTR);
+    C_DeriveKey(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE,
+        template: CK_ATTRIBUTE_PTR, count: CK_ULONG, new: CK_OBJECT_HANDLE_PTR);
+    C_GetFunctionStatus(session: CK_SESSION_HANDLE);
+    C_CancelFunction(session: CK_SESSION_HANDLE);
+    C_WaitForSlotEvent(flags: CK_FLAGS, slot: CK_SLOT_ID_PTR, reserved: CK_VOID_PTR);
+    C_EncryptUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
+        out_len: CK_ULONG_PTR);
+    C_DecryptUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
+        out_len: CK_ULONG_PTR);
+    C_Digest(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
+        out_len: CK_ULONG_PTR);
+    C_SignRecover(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
+        out_len: CK_ULONG_PTR);
+    C_VerifyRecover(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
+        out_len: CK_ULONG_PTR);
+    C_DigestEncryptUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG,
+        out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_DecryptDigestUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG,
+        out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_SignEncryptUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG,
+        out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_DecryptVerifyUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG,
+        out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_EncryptFinal(session: CK_SESSION_HANDLE, out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_DecryptFinal(session: CK_SESSION_HANDLE, out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_DigestFinal(session: CK_SESSION_HANDLE, out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_SignFinal(session: CK_SESSION_HANDLE, out: CK_BYTE_PTR, out_len: CK_ULONG_PTR);
+    C_DigestUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_SignUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_VerifyUpdate(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_VerifyFinal(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_SeedRandom(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_GenerateRandom(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG);
+    C_SignRecoverInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR,
+        key: CK_OBJECT_HANDLE);
+    C_VerifyInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE);
+    C_VerifyRecoverInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR,
+        key: CK_OBJECT_HANDLE);
+}
+
+/// Passes the parameters that NSS needs, if NSS is the real module.
+unsafe extern "C" fn C_Initialize(args: CK_VOID_PTR) -> CK_RV {
+    if let Some(code) = inject_faults("C_Initialize") {
+        return code;
+    }
+    let Some(function) = real().C_Initialize else { return CKR_FUNCTION_NOT_SUPPORTED };
+    match std::env::var(nss::PARAMETERS_VARIABLE) {
+        Ok(parameters) => nss::initialize(real(), &parameters),
+        // SAFETY: the caller's argument is passed on unchanged.
+        Err(_) => unsafe { function(args) },
+    }
 }
 
 /// Ends the login if `log_out_once` is set. The search then hides all private objects.
@@ -251,8 +338,10 @@ unsafe extern "C" fn C_EncryptInit(
 }
 
 fn load() -> Option<FunctionLists> {
-    // SAFETY: loading runs only SoftHSM's own initializers.
-    let library = unsafe { Pkcs11::new(softhsm::module()) }.ok()?;
+    let is_nss = std::env::var_os(nss::PARAMETERS_VARIABLE).is_some();
+    let path = if is_nss { nss::find_softoken()? } else { softhsm::module() };
+    // SAFETY: loading runs only the real module's own initializers.
+    let library = unsafe { Pkcs11::new(path) }.ok()?;
     let mut list = std::ptr::null_mut();
     // SAFETY: `list` has room for a pointer.
     let code = unsafe { library.C_GetFunctionList(&mut list) };
@@ -262,6 +351,7 @@ fn load() -> Option<FunctionLists> {
     // SAFETY: the call succeeded, so `list` points to a function list.
     let real = unsafe { *list };
     let mut proxy = install_wrappers(real);
+    proxy.C_Initialize = Some(C_Initialize);
     proxy.C_GetTokenInfo = Some(C_GetTokenInfo);
     proxy.C_FindObjectsInit = Some(C_FindObjectsInit);
     proxy.C_FindObjects = Some(C_FindObjects);

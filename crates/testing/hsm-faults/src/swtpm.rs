@@ -4,7 +4,9 @@
 //! until [`SoftTpm::reboot`] or [`SoftTpm::lose_power`], as if the whole server had failed.
 
 use std::collections::BTreeMap;
+use std::fs::Permissions;
 use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -36,6 +38,11 @@ pub fn module() -> PathBuf {
 /// Returns `false`, and reports the skipped test, if the software TPM or its tools are not installed.
 pub fn ready() -> bool {
     has("tpm2-pkcs11", find_module().is_some()) && has_programs(&["swtpm", "pkcs11-tool"])
+}
+
+/// Like [`ready`], for [`SoftTpm::with_secret`].
+pub fn ready_to_import() -> bool {
+    ready() && has_programs(&["tpm2_ptool", "tpm2_import"])
 }
 
 fn find_module() -> Option<PathBuf> {
@@ -70,6 +77,34 @@ impl SoftTpm {
             PIN,
         ]);
         // The module leaves its primary key in one of the TPM's three slots.
+        tpm.reboot();
+        tpm
+    }
+
+    /// Like [`Self::create`], and imports the HMAC key `secret_label`. PKCS#11 cannot do that in a TPM.
+    pub fn with_secret(dir: &Path, label: &str, secret_label: &str, value: &[u8; 32]) -> Self {
+        std::fs::create_dir_all(dir.join("store")).expect("the directory can be written");
+        let mut tpm = Self { dir: dir.to_owned(), label: label.to_owned(), process: spawn(dir) };
+        tpm.wait_for_socket();
+        let file = dir.join("secret");
+        std::fs::write(&file, value).expect("the directory can be written");
+        let file = file.to_string_lossy();
+        tpm.write_wrappers();
+        tpm.run_ptool(&["init"]);
+        tpm.run_ptool(&[
+            "addtoken",
+            "--pid=1",
+            "--label",
+            label,
+            "--sopin",
+            SO_PIN,
+            "--userpin",
+            PIN,
+        ]);
+        let names = ["--label", label, "--userpin", PIN, "--key-label", secret_label];
+        tpm.run_ptool(&[&["import", "--algorithm=hmac", "--privkey", &file], &names[..]].concat());
+        // The tool claims that every secret key can decrypt.
+        tpm.run_ptool(&["objmod", "--id=1", "--key=CKA_DECRYPT", "--type=bool", "--value=false"]);
         tpm.reboot();
         tpm
     }
@@ -122,6 +157,31 @@ impl SoftTpm {
         let output = tool.output().expect(NEEDED);
         assert!(output.status.success(), "{args:?} on {}: {output:?}", self.label);
         output.stdout
+    }
+
+    /// Each program that `tpm2_ptool` runs would leave its objects in the TPM's three slots.
+    fn write_wrappers(&self) {
+        let bin = self.dir.join("bin");
+        let script =
+            "#!/bin/sh\nPATH=${PATH#*:}\n\"${0##*/}\" \"$@\" && exec tpm2_flushcontext -t\n";
+        std::fs::create_dir_all(&bin).expect("the directory can be written");
+        for tool in ["createprimary", "create", "evictcontrol", "import", "load", "sign", "unseal"]
+        {
+            let path = bin.join(format!("tpm2_{tool}"));
+            std::fs::write(&path, script).expect("the directory can be written");
+            std::fs::set_permissions(path, Permissions::from_mode(0o700))
+                .expect("the file is ours");
+        }
+    }
+
+    fn run_ptool(&self, args: &[&str]) {
+        let mut env = self.env();
+        let path = std::env::var("PATH").unwrap_or_default();
+        env.insert("PATH".to_owned(), format!("{}/bin:{path}", self.dir.display()));
+        let mut tool = Command::new("tpm2_ptool");
+        tool.args(args).env("TPM2TOOLS_TCTI", &env["TPM2_PKCS11_TCTI"]).envs(&env);
+        let output = tool.output().expect("Debian: apt-get install libtpm2-pkcs11-tools");
+        assert!(output.status.success(), "{args:?} on {}: {output:?}", self.label);
     }
 
     fn send(&self, command: &[u8]) {

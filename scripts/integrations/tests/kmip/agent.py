@@ -21,9 +21,10 @@ KEY_MATERIAL = bytes.fromhex("420043 08 00000020")
 RESULT_REASON = bytes.fromhex("42007e 05 00000004")
 
 
-def start_kmip_agent(cluster, env=None):
+def start_kmip_agent(cluster, env=None, key_flags=""):
     """Creates the parent, the principal and the certificates. Returns the variables to act as the principal."""
-    statement = {"Effect": "Allow", "Action": ACTIONS, "Resource": conclave(f"key create --alias {PARENT}")["arn"]}
+    arn = conclave(f"key create --alias {PARENT} {key_flags}")["arn"]
+    statement = {"Effect": "Allow", "Action": ACTIONS, "Resource": arn}
     principal = cluster.create_principal("kmip", statements=statement)
     create_certificate("kmip-server")
     create_certificate("kmip-client")

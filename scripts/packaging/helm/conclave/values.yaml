@@ -140,7 +140,7 @@ networkPolicy:
   # Who reaches port 7402, besides the kubelet. Empty: nobody.
   monitoring: []
 
-# Further sections of every node's conclave.toml, such as [limits] or [[audit.syslog]].
+# Further sections of every node's conclave.toml, such as [limits], [[audit.syslog]] or [key_stores.NAME].
 extraConfig: ""
 # Every pod gets these, so never use them for the credentials of the seal.
 extraEnv: []

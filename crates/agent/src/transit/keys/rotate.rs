@@ -21,8 +21,14 @@ pub(crate) async fn rotate(keys: &KeyDirectory, name: &KeyName) -> Result<Reply>
 /// An alias is created only once, so a version never has two keys. Only the last step shows the new
 /// version, and the next rotation completes an interrupted rotation.
 async fn add_key(cluster: &dyn Cluster, key: &TransitKey) -> Result<()> {
-    key.require_enabled()?;
     let current = &key.metadata;
+    // The new version would be an ordinary key, which signs without the HSM.
+    if current.origin == "EXTERNAL_KEY_STORE" {
+        return Err(invalid(
+            "a key pair in a key store does not rotate; create a pair in the HSM, and a key for it with `conclave key create --hsm`",
+        ));
+    }
+    key.require_enabled()?;
     if key.latest == VERSIONS_MAX {
         return Err(invalid(format!(
             "a key has at most {VERSIONS_MAX} versions; create a new key"

@@ -300,7 +300,9 @@ mod tests {
 
     /// The length of the longest compact request that decrypts a plaintext of `len` bytes.
     fn decrypt_request_len(len: usize) -> usize {
-        let data_key = [&[0xC0, 0x4E, 0x56, 1][..], &[0x44; 16], &[0, 0, 0, 1], &[0; 72]].concat();
+        // A key of a store has the longest data key.
+        let id = [&[0x54; 8][..], &[0x84; 8]].concat();
+        let data_key = [&[0xC0, 0x4E, 0x56, 2][..], &id, &[0, 0, 0, 1], &[0; 96]].concat();
         let message = encrypt_message(&[1; 32], b"", &mut SystemEntropy).unwrap();
         let envelope_len = Ciphertext::encode_enveloped(&data_key, &message).unwrap().bytes.len();
         let base64_len = |len: usize| len.div_ceil(3) * 4;

@@ -63,7 +63,7 @@ pub(crate) fn invalid(message: impl Into<String>) -> TransitError {
 impl From<CallError> for TransitError {
     fn from(error: CallError) -> Self {
         let (status, summary) = match &error {
-            CallError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, ""),
+            _ if error.is_outage() => (StatusCode::SERVICE_UNAVAILABLE, ""),
             CallError::Refused { name, .. } if name == Exception::Throttling.name() => {
                 (StatusCode::TOO_MANY_REQUESTS, "")
             }
@@ -76,7 +76,7 @@ impl From<CallError> for TransitError {
                 StatusCode::BAD_REQUEST,
                 "cipher: message authentication failed; give the key, context and associated_data of the encryption: ",
             ),
-            CallError::Refused { .. } => (StatusCode::BAD_REQUEST, ""),
+            _ => (StatusCode::BAD_REQUEST, ""),
         };
         Self::new(status, format!("{summary}{error}"))
     }

@@ -19,6 +19,7 @@ use crate::{
         step::Call,
     },
     copies::Copies,
+    key_stores::origin_in_store,
     text::canonical,
 };
 
@@ -131,13 +132,16 @@ impl Plan {
             }
         };
         let id = made_up_id(self.id_base, self.model.keys.len(), table.multi_region);
+        let origin = table.hsm.as_ref().map(|_| origin_in_store(table.hsm_key.is_some()));
         let metadata = v1::KeyMetadata {
             arn: domain.key_arn(id),
             multi_region: table.multi_region,
             key_spec: table.spec.as_deref().unwrap_or("SYMMETRIC_DEFAULT").to_owned(),
             key_usage: table.usage.as_deref().unwrap_or("ENCRYPT_DECRYPT").to_owned(),
             key_state: "Enabled".to_owned(),
-            origin: "AWS_KMS".to_owned(),
+            origin: origin.unwrap_or("AWS_KMS").to_owned(),
+            key_store: table.hsm.clone().unwrap_or_default(),
+            xks_key_configuration: table.hsm_key.clone().map(|id| v1::XksKeyConfiguration { id }),
             creation_date_ms: self.model.now_ms,
             description: table.description.clone(),
             tags: to_tags(&table.tags),
@@ -166,6 +170,7 @@ impl Plan {
         let text = [
             format!("{key_spec} {key_usage}\n"),
             if table.multi_region { "multi-region\n" } else { "" }.to_owned(),
+            table.hsm.iter().map(|_| describe_store(&key.metadata) + "\n").collect(),
             description_text(&description),
             tags_text(&table.tags),
             canonical(&policy),
@@ -179,6 +184,9 @@ impl Plan {
             tags,
             policy,
             multi_region: table.multi_region,
+            origin: table.hsm.iter().map(|_| key.metadata.origin.as_str()).collect(),
+            custom_key_store_id: key.metadata.key_store.clone(),
+            xks_key_id: table.hsm_key.clone().unwrap_or_default(),
             ..Default::default()
         };
         self.push(subject, "*", Call::CreateKey(request), "", &text.concat())?;
@@ -275,6 +283,14 @@ fn check_change(
             "the key is {key_spec} for {key_usage} and cannot change; use a new alias for a new key"
         ));
     }
+    let has_same_store =
+        old.metadata.key_store == new.key_store && own_object(&old.metadata) == own_object(new);
+    if !has_same_store {
+        return Err(format!(
+            "the key is {} and cannot change; correct `hsm` and `hsm_key`, or use a new alias for a new key",
+            describe_store(&old.metadata)
+        ));
+    }
     if table.multi_region && !old.metadata.multi_region {
         return Err(
             "the key is a single-region key and cannot change; use a new alias for a new key"
@@ -296,7 +312,9 @@ fn check_change(
                 .to_owned(),
         );
     }
-    let can_rotate = [key_spec, origin, key_state] == ["SYMMETRIC_DEFAULT", "AWS_KMS", "Enabled"];
+    // A rotation needs no key store.
+    let is_enabled = key_state == "Enabled" || key_state == "Unavailable";
+    let can_rotate = key_spec == "SYMMETRIC_DEFAULT" && origin != "EXTERNAL" && is_enabled;
     let is_replica = Copies::of(&old.metadata).is_some_and(Copies::is_replica);
     if changes_rotation(old, table) && !is_replica && !can_rotate {
         return Err(
@@ -304,6 +322,20 @@ fn check_change(
         );
     }
     Ok(())
+}
+
+/// The name of the key's own object, which its creator may have given with or without the store.
+fn own_object(key: &v1::KeyMetadata) -> Option<&str> {
+    let id = &key.xks_key_configuration.as_ref()?.id;
+    Some(id.split_once('.').map_or(id.as_str(), |(_, name)| name))
+}
+
+fn describe_store(key: &v1::KeyMetadata) -> String {
+    match (key.key_store.as_str(), &key.xks_key_configuration) {
+        ("", _) => "in no key store".to_owned(),
+        (store, None) => format!("in the key store {store}, with its default secret"),
+        (store, Some(object)) => format!("in the key store {store}, with the object {}", object.id),
+    }
 }
 
 /// A table with `replica_of` leaves the rotation alone, also after a promotion.

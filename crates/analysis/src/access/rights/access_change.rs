@@ -69,6 +69,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::SetPrincipalMark
         | A::RequestTrustPlan
         | A::EnableKey
+        | A::ConnectCustomKeyStore
         | A::CancelKeyDeletion
         | A::CreateAccessKey
         | A::AddAccountOperator
@@ -201,10 +202,9 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::ListAliases
         | A::ListResourceTags
         | A::ListStoredKeys
-        // Not supported.
-        | A::CreateCustomKeyStore
         | A::DescribeCustomKeyStores
-        | A::ConnectCustomKeyStore
+        // Key stores. The policies of their keys stay as they are.
+        | A::CreateCustomKeyStore
         | A::DisconnectCustomKeyStore
         | A::UpdateCustomKeyStore
         | A::DeleteCustomKeyStore => AccessChange::Nothing,

@@ -1,6 +1,7 @@
 //! `conclave apply`: makes the cluster match a directory of files.
 
-use std::{collections::BTreeMap, fmt, mem, path::PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{fmt, mem, path::PathBuf};
 
 use clap::Args;
 use conclave_analysis::access::{Call, Kinds, Manifest, Model, Plan, ReplayReport, Step};
@@ -9,7 +10,8 @@ use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{list_violations, load, load_links, load_rules};
 use conclave_inspect::calls::{ACCESS_DENIED, except, retry_throttled};
 use conclave_kms::residency::{Loosening, RuleChange, Rules};
-use conclave_proto::v1::{ListIssuersRequest, ResidencyViolation};
+use conclave_proto::Exception;
+use conclave_proto::v1::{DescribeCustomKeyStoresRequest, ListIssuersRequest, ResidencyViolation};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -89,6 +91,7 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
     let current = app.wait("reading the cluster", load(&client, manifest.kinds, &manifest)).await?;
     let mut plan = Plan::new(&current, &manifest, args.prune)?;
+    app.wait("reading the key stores", check_key_stores(&client, &manifest)).await?;
     let planning = plan_rules(&client, &current, &manifest, args.prune, &mut plan);
     let RulesReview { rules, to_approve, violations, warnings } =
         app.wait("reading the residency rules", planning).await?;
@@ -127,6 +130,21 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     })?;
     refusal
         .map_or(Ok(()), |reason| Err(CliError::NotDone(format!("nothing was changed: {reason}"))))
+}
+
+/// Refuses a store that does not exist. For a caller who may not list the stores, CreateKey does that.
+async fn check_key_stores(client: &Client, manifest: &Manifest) -> Result<(), CliError> {
+    let names: BTreeSet<_> = manifest.keys.values().filter_map(|key| key.hsm.clone()).collect();
+    for custom_key_store_name in names {
+        let request =
+            DescribeCustomKeyStoresRequest { custom_key_store_name, ..Default::default() };
+        if let Err(error) = client.describe_custom_key_stores(request).await
+            && error.name() == Exception::CustomKeyStoreNotFound.name()
+        {
+            return Err(error.into());
+        }
+    }
+    Ok(())
 }
 
 async fn plan_rules(

@@ -147,7 +147,8 @@ fn add_file(
             *alias =
                 parse_alias(alias).map_err(|error| invalid(path, format!("{alias}: {error}")))?;
         }
-        key.parse_copies().map_err(|error| invalid(path, format!("key {name}: {error}")))?;
+        let parsed = key.parse_copies().and_then(|()| key.parse_store());
+        parsed.map_err(|error| invalid(path, format!("key {name}: {error}")))?;
         if let Some(file) = &key.policy {
             key.policy_text = Some(policy_files.read(&dir.join(file), PolicyKind::Key)?);
         }

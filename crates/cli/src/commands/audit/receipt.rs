@@ -8,7 +8,7 @@ use conclave_analysis::erasure::{ErasureProof, describe_outside};
 use conclave_audit::{
     Head, Utc,
     action::AuditAction,
-    erasure::SCOPE,
+    erasure::{SCOPE, STORE_SCOPE},
     export::{DecryptedEntry, Line},
     receipt::{MAX_RECEIPT, Receipt},
 };
@@ -194,12 +194,16 @@ fn show(app: &App, bytes: &[u8]) -> Result<(), CliError> {
 /// Null unless the entry proves an erasure.
 fn erasure_json(entry: &Entry) -> Value {
     let Some(proof) = ErasureProof::of(entry) else { return Value::Null };
-    json!({
+    let mut json = json!({
         "members": proof.members,
         "outside": proof.outside,
         "scope": SCOPE,
         "destroyed_ms": proof.destroyed_ms,
-    })
+    });
+    if !proof.store_objects.is_empty() {
+        json["key_store"] = json!({ "objects": proof.store_objects, "scope": STORE_SCOPE });
+    }
+    json
 }
 
 /// What an entry `EraseKey` from `time_ms` proves. Empty for any other action.
@@ -217,6 +221,10 @@ fn describe_erasure(entry: &Entry, time_ms: u64) -> String {
         ("members", proof.members.join(", ")),
         ("scope", SCOPE.to_owned()),
     ];
+    if !proof.store_objects.is_empty() {
+        fields.push(("objects", proof.store_objects.join(", ")));
+        fields.push(("key store", STORE_SCOPE.to_owned()));
+    }
     fields.extend(describe_outside(&proof.outside).into_iter().map(|phrase| ("outside", phrase)));
     format!(
         "\n{}The entry speaks only of its own time. The key can come back later, from a copy outside the cluster.\n",
@@ -226,7 +234,7 @@ fn describe_erasure(entry: &Entry, time_ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use conclave_audit::erasure::{DESTROYED_MS, MEMBERS, OUTSIDE, Outside};
+    use conclave_audit::erasure::{DESTROYED_MS, MEMBERS, OUTSIDE, Outside, STORE_OBJECTS};
     use conclave_proto::audit::{Outcome, Pair};
 
     use super::*;
@@ -256,6 +264,16 @@ mod tests {
             "members": ["n1", "n2"], "outside": ["imported", "tape"], "scope": SCOPE, "destroyed_ms": 7,
         });
         assert_eq!(erasure_json(&entry), expected);
+    }
+
+    #[test]
+    fn the_receipt_for_a_key_of_a_store_names_the_objects_that_stay() {
+        let mut entry = erasure(Outcome::Success);
+        assert!(!describe_erasure(&entry, 1).contains(STORE_SCOPE));
+        entry.parameters.push(Pair { name: STORE_OBJECTS.into(), value: "main.a,main.b".into() });
+        let text = describe_erasure(&entry, 1);
+        assert!(text.contains("main.a, main.b") && text.contains(STORE_SCOPE), "{text}");
+        assert_eq!(erasure_json(&entry)["key_store"]["objects"], json!(["main.a", "main.b"]));
     }
 
     #[test]

@@ -27,7 +27,8 @@ use crate::{
     commands::{
         operator::shares::read_or_prompt,
         recover::{
-            self, RecoveryFlags, journal_flags::TimeLimit, saved_keys, serving::ServingMembers,
+            self, RecoveryFlags, journal_flags::TimeLimit, key_stores, saved_keys,
+            serving::ServingMembers,
         },
     },
     error::CliError,
@@ -133,6 +134,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     }
 
     let mut report = to_text(manifest) + &saved_keys::to_text(saved.summary());
+    report += &key_stores::to_text(&saved.key_stores);
     if let Some(configured) = &configured.repository {
         report += &describe_newer_backup(
             configured,
@@ -210,6 +212,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let describe = |mut json: Value| {
         json["backup"] = with_history(to_json(manifest), catalog.get(id));
         json["journal"] = saved_keys::to_json(saved.summary());
+        json["key_stores"] = key_stores::to_json(&saved.key_stores);
         json["lost_audit"] = json!(audit_loss.as_ref().map(audit_loss_json));
         json["undone"] = lost.to_json();
         if let Some(reason) = &archive_failure {

@@ -99,6 +99,10 @@ pub(crate) struct RestoreArgs {
     /// The region of this machine, for the audit log. Required if the domain has allowed regions.
     #[arg(long, value_name = "REGION")]
     pub(super) region: Option<RegionName>,
+    /// A file with sections [key_stores.NAME], such as a node's configuration. The drill logs in to
+    /// these stores with the PINs in the backup, and tests their objects. It tests no other store.
+    #[arg(long, value_name = "FILE")]
+    pub(super) key_stores: Option<PathBuf>,
     #[command(flatten)]
     pub(super) key: OptionalKeyArg,
 }

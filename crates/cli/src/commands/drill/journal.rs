@@ -8,6 +8,7 @@ use conclave_kms::journal::JournalMode;
 use conclave_proto::Exception;
 use conclave_proto::v1::EnableKeyRequest;
 
+use super::key_stores::needs_store;
 use super::probe::Probe;
 use crate::error::CliError;
 
@@ -69,7 +70,9 @@ impl JournalProbe {
         let skipped = summary.skipped.len();
         let counts = format!("keys with saved versions: {added}, skipped: {skipped}");
         let mut first_error = None;
-        for key in summary.keys.iter().rev().take(ATTEMPTS_MAX) {
+        // The keys of stores have their own test.
+        let keys = summary.keys.iter().filter(|key| !needs_store(&key.key_id));
+        for key in keys.rev().take(ATTEMPTS_MAX) {
             match Probe::encrypt(live, &key.key_id, plaintext).await {
                 Ok(probe) => {
                     let detail = format!("{counts}; the newest usable key is {}", key.key_id);
@@ -86,6 +89,9 @@ impl JournalProbe {
             Some(error) => Some(format!(
                 "{counts}; NOT TESTED, because the live cluster refuses the newest keys: {error}"
             )),
+            None if added > 0 => {
+                Some(format!("{counts}; NOT TESTED, because all of these keys need a key store"))
+            }
             None => (skipped > 0).then_some(counts),
         };
         (None, detail)

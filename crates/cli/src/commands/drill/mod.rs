@@ -10,6 +10,8 @@ mod canary;
 mod failover;
 #[cfg(target_os = "linux")]
 mod journal;
+#[cfg(target_os = "linux")]
+mod key_stores;
 mod probe;
 mod publish;
 #[cfg(target_os = "linux")]

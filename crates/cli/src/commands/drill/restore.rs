@@ -24,6 +24,7 @@ use zeroize::Zeroizing;
 use super::args::RestoreArgs;
 use super::canary::canary_alias;
 use super::journal::{JournalProbe, describe_missing_end, require_intact};
+use super::key_stores::{StoreTests, list_stores};
 use super::probe::Probe;
 use super::publish::{Publisher, new_report};
 use super::sandbox::Sandbox;
@@ -35,6 +36,7 @@ use crate::time::{now_ms, utc};
 const RTO_TARGET_MS: u64 = 60_000;
 
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
+    let stores = StoreTests::read(args.key_stores.as_deref())?;
     let shares = read_or_prompt(app, &args.share_files)?;
     let live = app.client_without_request_id()?;
     let mut publisher = Publisher::prepare(app, &live, &args.report).await?;
@@ -58,6 +60,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         live: &live,
         live_recovery_ms,
         last_object,
+        stores,
         sandbox: Sandbox::create(app.tls()?.identity(), region)?,
         report: new_report("restore", args.report.rto_ms.unwrap_or(RTO_TARGET_MS)),
         began: Instant::now(),
@@ -117,6 +120,7 @@ struct RestoreDrill<'a> {
     live_recovery_ms: Option<u64>,
     /// The end of the live cluster's journal when the drill began.
     last_object: Option<ObjectName>,
+    stores: StoreTests,
     sandbox: Sandbox,
     report: Report,
     began: Instant,
@@ -167,20 +171,38 @@ impl RestoreDrill<'_> {
         if let Some(detail) = detail {
             self.add_check("journal", true, detail);
         }
+        let stores = saved.key_stores.as_deref().map_err(|it| CliError::NotDone(it.clone()))?;
+        let stores = list_stores(stores, saved.summary());
+        self.stores.check_names(&stores)?;
+        let first_store_check = self.report.checks.len();
+        for name in stores.keys() {
+            self.add_check(&format!("key store {name}"), true, self.stores.announce(name));
+        }
         if self.args.report.check {
             return Ok(());
         }
+        self.stores.prepare(self.live, restored_ms, &self.report.id).await;
         self.end_step("read and verify");
 
         let summary = recovery::inspect(&source).await?;
         let options = RecoveryOptions { saved_keys: Some(Arc::new(saved)), ..Default::default() };
         recovery::begin(&source, &summary, &self.sandbox.config(), &self.shares, &options).await?;
         self.end_step("build the data directory");
-        self.sandbox.start_node().await?;
+        self.sandbox.start_node(self.args.key_stores.as_deref()).await?;
         self.end_step("start the node");
         let client = self.sandbox.client.clone();
         self.sandbox.start_codes().check(&client).await?.recover(&client, &self.shares).await?;
         self.end_step("recover the domain");
+        for (check, (name, is_connected)) in (first_store_check..).zip(stores) {
+            if self.stores.covers(&name) {
+                let tested = self.stores.run(&client, &name, is_connected).await;
+                let check = &mut self.report.checks[check];
+                check.passed = tested.is_ok();
+                check.detail = tested.as_ref().map_or_else(ToString::to_string, Clone::clone);
+                tested?;
+                self.end_step(&format!("test the key store {name}"));
+            }
+        }
         if !probe.decrypt(&client).await? {
             let problem = "the restored node returned a wrong plaintext";
             return Err(CliError::NotDone(problem.to_owned()).into());
@@ -236,6 +258,7 @@ impl RestoreDrill<'_> {
         let detail = match &encrypted {
             Ok(Some(_)) => format!("{key_id} is in the backup or its journal"),
             Ok(None) => format!("{key_id} is not in the backup; {advice}"),
+            Err(CliError::Usage(problem)) => format!("{key_id} {problem}"),
             Err(error) => format!("cannot use {key_id} on the live cluster: {error}"),
         };
         let probe = encrypted.ok().flatten();
@@ -251,8 +274,14 @@ impl RestoreDrill<'_> {
             Err(error) if error.name() == Exception::NotFound.name() => None,
             described => described?.value.key_metadata,
         };
-        if key.is_none_or(|key| key.creation_date_ms > backup_ms) {
+        let Some(key) = key.filter(|key| key.creation_date_ms <= backup_ms) else {
             return Ok(None);
+        };
+        if !key.key_store.is_empty() && !self.stores.covers(&key.key_store) {
+            return Err(CliError::Usage(format!(
+                "needs the key store {}; name that in --key-stores, or give another key",
+                key.key_store
+            )));
         }
         Ok(Some(Probe::encrypt(self.live, &key_id, &self.report.id).await?))
     }

@@ -108,12 +108,15 @@ impl Sandbox {
     }
 
     /// Starts the node, and waits for a response. Call on the main thread, because Linux kills the
-    /// node when the calling thread ends.
-    pub(super) async fn start_node(&mut self) -> Result<(), CliError> {
+    /// node when the calling thread ends. The node knows only the stores in the file `key_stores`.
+    pub(super) async fn start_node(&mut self, key_stores: Option<&Path>) -> Result<(), CliError> {
         let log = self.dir.path().join("log");
         let mut command = Command::new(std::env::current_exe().map_err(CliError::Runtime)?);
         command.args(["server", "--die-with-parent", &std::process::id().to_string(), "--config"]);
         command.arg(self.config()).process_group(0).stdin(Stdio::null()).stdout(Stdio::null());
+        if let Some(file) = key_stores {
+            command.arg("--key-stores").arg(file);
+        }
         command.stderr(std::fs::File::create(&log).map_err(CliError::Runtime)?);
         let spawned = tokio::process::Command::from(command).kill_on_drop(true).spawn();
         let node = self.node.insert(spawned.map_err(CliError::Runtime)?);

@@ -159,7 +159,7 @@ fn write_rows(out: &mut dyn Write, header: &[&str], rows: &[Vec<String>]) -> io:
 }
 
 fn found_row(key: &FoundKey) -> [String; 6] {
-    let [id, aliases, state, _, description] = to_row(&metadata_of(key));
+    let [id, aliases, state, _, _, description] = to_row(&metadata_of(key));
     let created = key.key_metadata.as_ref().map(|it| utc(it.creation_date_ms));
     let last_use = match key.last_use_ms {
         Some(time_ms) => utc(time_ms),
@@ -226,23 +226,28 @@ async fn print_table(
     mut pages: KeyPages,
 ) -> Result<(), CliError> {
     const COPIES_COLUMN: usize = 3;
+    const STORE_COLUMN: usize = 4;
     let mut rows: Vec<Vec<String>> = Vec::new();
+    let mut has_stores = false;
     let mut has_copies = false;
     let mut progress = Progress::start();
     while let Some(page) = next {
         for key in describe_all(client, page).await? {
             has_copies |= Copies::of(&key).is_some_and(Copies::is_replicated);
+            has_stores |= !key.key_store.is_empty();
             rows.push(to_row(&key).into());
         }
         progress.update(|| format!("described {} keys", rows.len()));
         next = pages.read_next(client).await?;
     }
     drop(progress);
-    let mut header = vec!["KEY ID", "ALIASES", "STATE", "COPIES", "DESCRIPTION"];
-    if !has_copies {
-        header.remove(COPIES_COLUMN);
-        for row in &mut rows {
-            row.remove(COPIES_COLUMN);
+    let mut header = vec!["KEY ID", "ALIASES", "STATE", "COPIES", "KEY STORE", "DESCRIPTION"];
+    for (column, is_needed) in [(STORE_COLUMN, has_stores), (COPIES_COLUMN, has_copies)] {
+        if !is_needed {
+            header.remove(column);
+            for row in &mut rows {
+                row.remove(column);
+            }
         }
     }
     app.show(&(), |out| write_rows(out, &header, &rows))
@@ -274,7 +279,7 @@ async fn describe_all(
     Ok(keys.map(|(details, stand_in)| details.key_metadata.unwrap_or(stand_in)).collect())
 }
 
-fn to_row(key: &KeyMetadata) -> [String; 5] {
+fn to_row(key: &KeyMetadata) -> [String; 6] {
     let copies = or_dash(&Copies::of(key).map(Copies::summary).unwrap_or_default());
     let aliases = or_dash(&key.aliases.join(", "));
     [
@@ -282,6 +287,7 @@ fn to_row(key: &KeyMetadata) -> [String; 5] {
         aliases,
         with_stored_keys(&key.key_state, key.stored_key_count),
         copies,
+        or_dash(&key.key_store),
         or_dash(&key.description),
     ]
 }
@@ -293,6 +299,8 @@ fn to_json(key: &KeyMetadata) -> Value {
         "aliases": key.aliases,
         "state": key.key_state,
         "stored_keys": key.stored_key_count,
+        "origin": Some(&key.origin).filter(|origin| !origin.is_empty()),
+        "key_store": Some(&key.key_store).filter(|name| !name.is_empty()),
         "description": key.description,
         "multi_region": Copies::of(key).map(Copies::to_json),
     })

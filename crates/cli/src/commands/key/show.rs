@@ -2,6 +2,7 @@
 
 use conclave_analysis::Copies;
 use conclave_analysis::inventory::has_imported_material;
+use conclave_analysis::key_stores::StoreObject;
 use conclave_client::{Client, Reply};
 use conclave_proto::v1::{DescribeKeyRequest, KeyChange, KeyMetadata};
 use serde_json::{Value, json};
@@ -38,6 +39,8 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         &key.encapsulation_algorithms,
     ];
     let algorithms: Vec<&str> = algorithms.into_iter().flatten().map(String::as_str).collect();
+    let key_store = Some(&key.key_store).filter(|name| !name.is_empty());
+    let objects = StoreObject::list(&key.key_store_objects);
     let json = json!({
         "key_id": key.key_id,
         "arn": key.arn,
@@ -56,6 +59,8 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         "aliases": key.aliases,
         "versions": key.versions,
         "stored_keys": key.stored_key_count,
+        "key_store": key_store,
+        "key_store_objects": objects,
         "residency_rules": key.residency_rules,
         "multi_region": Copies::of(key).map(Copies::to_json),
     });
@@ -88,6 +93,12 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         if key.stored_key_count > 0 {
             writeln!(out, "{:<17} {}", "stored keys:", key.stored_key_count)?;
         }
+        if let Some(name) = key_store {
+            writeln!(out, "{:<17} {}", "key store:", printable(name))?;
+        }
+        for object in &objects {
+            writeln!(out, "{:<17} {}", "object:", printable(&object.describe()))?;
+        }
         let pins = Some(key.residency_rules.join(", ")).filter(|rules| !rules.is_empty());
         let copies = Copies::of(key).map(Copies::fields).unwrap_or_default();
         for (name, value) in pins.map(|rules| ("pinned by", rules)).into_iter().chain(copies) {
@@ -101,8 +112,15 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
 }
 
 fn explain_state(state: &str) -> Option<String> {
-    (state == "Creating")
-        .then(|| format!("the key is unusable until the key journal has saved it; {JOURNAL_HINT}"))
+    match state {
+        "Creating" => {
+            Some(format!("the key is unusable until the key journal has saved it; {JOURNAL_HINT}"))
+        }
+        "Unavailable" => {
+            Some("the key's store is disconnected; see `conclave hsm connect`".to_owned())
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn show_change(app: &App, reply: &Reply<Option<KeyChange>>) -> Result<(), CliError> {

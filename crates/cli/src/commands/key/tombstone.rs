@@ -2,6 +2,7 @@
 //! its *erasure*, whatever has become of the domain key that encrypted them.
 
 use conclave_analysis::erasure::describe_outside;
+use conclave_analysis::key_stores::StoreObject;
 use conclave_client::Reply;
 use conclave_proto::v1::GetKeyTombstoneResponse;
 use serde_json::{Value, json};
@@ -15,6 +16,8 @@ use crate::{
 
 /// Takes the place of the date, if the nodes or their feature level are too old to give one.
 pub(super) const NO_ERASURE_DATE: &str = "no date; the cluster erases keys only after an upgrade of all nodes and `conclave upgrade finalize`";
+
+const OBJECTS_STAY: &str = "Conclave never destroys an object. If no other key needs it, destroying it in every HSM and HSM backup makes all copies of this key useless";
 
 pub(super) fn show(app: &App, reply: &Reply<GetKeyTombstoneResponse>) -> Result<(), CliError> {
     let tombstone = &reply.value;
@@ -40,6 +43,7 @@ fn to_json(tombstone: &GetKeyTombstoneResponse) -> Value {
         "erased_ms": tombstone.erased_date_ms,
         "erasure_request_id": request_id,
         "outside": tombstone.outside,
+        "key_store_objects": StoreObject::list(&tombstone.key_store_objects),
         "unswept_members": tombstone.unswept_members,
         "obstacles": Vec::from_iter(obstacles),
     })
@@ -63,6 +67,12 @@ fn to_text(tombstone: &GetKeyTombstoneResponse, now_secs: i64) -> String {
         None => vec!["unknown; former nodes and backups by hand may hold the key too".to_owned()],
     };
     fields.extend(outside.into_iter().map(|phrase| ("outside", phrase)));
+    for object in StoreObject::list(&tombstone.key_store_objects) {
+        fields.push(("in the store", object.describe()));
+    }
+    if !tombstone.key_store_objects.is_empty() {
+        fields.push(("note", OBJECTS_STAY.to_owned()));
+    }
     for obstacle in &tombstone.obstacles {
         fields.push(("obstacle", format!("{} ({})", obstacle.detail, obstacle.kind)));
     }

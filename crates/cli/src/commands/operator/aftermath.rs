@@ -17,6 +17,16 @@ The node also had these secrets:
 - all second factors: run `conclave mfa reset` for each person.
 - the old audit signing key: keep your earlier exports, because the new key also covers whatever the attacker has committed.";
 
+/// After the removal of a stolen node, for the keys of key stores.
+pub(super) const AFTER_THEFT_OF_STORES: &str = "\
+The node had the PIN of each key store, and could use these keys without an audit entry. Only the HSM's own log shows that.
+1. Cut the machine off from the HSM. If it was stolen with its own HSM, treat the keys like all others.
+2. Run `conclave hsm disconnect NAME`, change the PIN in the HSM, and run `conclave hsm connect NAME --pin-file FILE`.
+3. Compare the fingerprints in `conclave key describe` with those of `conclave hsm check --store` at a machine that you trust.
+4. Check that each alias still names the right key.
+5. Rotate each symmetric key, and re-encrypt its data. The attacker can still forge ciphertexts of the old versions, so then deny these with the condition key conclave:KeyVersion.
+A pair cannot rotate. Its private key was not copied, but the attacker may have signed with it.";
+
 /// After a restore, a recovery, a promotion or the removal of a stolen node.
 pub(super) const ENDED_CREDENTIALS: &str = "\
 These have ended, if the domain had any (see docs/reference/disasters.md):

@@ -16,11 +16,12 @@ use std::io::{self, Write};
 
 use clap::Args;
 use conclave_client::Client;
+use conclave_kms::KeyId;
 use conclave_pki::NodeName;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, OperatorSharesPlan};
 use serde_json::json;
 
-use super::aftermath::{AFTER_NEW_SHARES, AFTER_THEFT, ENDED_CREDENTIALS};
+use super::aftermath::{AFTER_NEW_SHARES, AFTER_THEFT, AFTER_THEFT_OF_STORES, ENDED_CREDENTIALS};
 use super::approvals::{self, ApprovalArgs};
 use super::shares::{NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{app::App, error::CliError, start_codes::StartCodes, values::ShareScheme};
@@ -105,6 +106,7 @@ pub(crate) async fn run(
         if dealt.known_keys_left_out > 0 {
             known_keys.pop(); // The sentence for older clients.
         }
+        json["key_store_keys"] = known_keys.iter().filter(|id| needs_store(id)).cloned().collect();
         json["known_keys"] = known_keys.into();
         json["known_keys_left_out"] = dealt.known_keys_left_out.into();
         json["deleted_access_keys"] = dealt.deleted_access_keys.clone().into();
@@ -175,18 +177,58 @@ fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) ->
             dealt.deleted_access_keys.join(", ")
         )?;
     }
+    let (in_stores, others): (Vec<_>, Vec<_>) =
+        dealt.known_keys.iter().partition(|id| needs_store(id));
     if dealt.known_keys_left_out > 0 {
-        return writeln!(
+        writeln!(
             out,
             "\n{name} had the material of all keys, which are too many to list here. Run `conclave key list --ids-only` \
              in each account now. Replace each key and re-encrypt its data."
-        );
-    }
-    if !dealt.known_keys.is_empty() {
+        )?;
+    } else if !others.is_empty() {
         writeln!(
             out,
             "\n{name} had the material of these keys. Replace each key and re-encrypt its data:"
         )?;
+        others.iter().try_for_each(|key| writeln!(out, "{key}"))?;
     }
-    dealt.known_keys.iter().try_for_each(|key| writeln!(out, "{key}"))
+    if !in_stores.is_empty() {
+        let more = if dealt.known_keys_left_out > 0 { ", and possibly others," } else { "" };
+        writeln!(
+            out,
+            "\nThese keys{more} need a key store, so a copy of {name} alone cannot use them:"
+        )?;
+        in_stores.iter().try_for_each(|key| writeln!(out, "{key}"))?;
+        writeln!(out, "{AFTER_THEFT_OF_STORES}")?;
+    }
+    Ok(())
+}
+
+fn needs_store(key_id: &str) -> bool {
+    KeyId::parse(key_id).is_some_and(|id| id.needs_key_store())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ORDINARY: &str = "1234abcd-12ab-44cd-96ef-1234567890ab";
+    const IN_STORE: &str = "1234abcd-12ab-54cd-96ef-1234567890ab";
+
+    fn remedy(keys: &[&str]) -> String {
+        let known_keys = keys.iter().map(|id| (*id).to_owned()).collect();
+        let mut text = Vec::new();
+        show_removed(&mut text, "n3", &DealtOperatorShares { known_keys, ..Default::default() })
+            .unwrap();
+        String::from_utf8(text).unwrap()
+    }
+
+    #[test]
+    fn the_keys_of_a_store_have_their_own_list_and_remedy() {
+        let text = remedy(&[IN_STORE, ORDINARY]);
+        assert!(text.contains(&format!("re-encrypt its data:\n{ORDINARY}\n\n")), "{text}");
+        assert!(text.ends_with(&format!("them:\n{IN_STORE}\n{AFTER_THEFT_OF_STORES}\n")), "{text}");
+        assert!(!remedy(&[ORDINARY]).contains("key store"));
+        assert!(!remedy(&[IN_STORE]).contains("had the material"));
+    }
 }

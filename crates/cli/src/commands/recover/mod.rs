@@ -13,6 +13,8 @@ pub(crate) mod archived_changes;
 #[cfg(target_os = "linux")]
 pub(crate) mod journal_flags;
 #[cfg(target_os = "linux")]
+pub(crate) mod key_stores;
+#[cfg(target_os = "linux")]
 mod offline;
 #[cfg(target_os = "linux")]
 pub(crate) mod saved_keys;

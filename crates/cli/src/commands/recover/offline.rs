@@ -14,7 +14,7 @@ use conclave_server::recovery::{
 use serde_json::{Value, json};
 
 use super::{
-    archived_changes::ArchivedChanges, journal_flags::JournalFlags, saved_keys,
+    archived_changes::ArchivedChanges, journal_flags::JournalFlags, key_stores, saved_keys,
     serving::ServingMembers,
 };
 use crate::{
@@ -136,6 +136,14 @@ pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let archived = ArchivedChanges::read(app, &summary).await;
     let mut report = to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal);
     report.extend(archived.as_ref().map(|it| it.to_text(journal)));
+    let stores = match &options.saved_keys {
+        Some(saved) => saved.key_stores.clone(),
+        None if summary.has_key_stores => {
+            app.wait("reading", recovery::read_needed_stores(&source, &shares)).await?
+        }
+        None => Ok(Vec::new()),
+    };
+    report += &key_stores::to_text(&stores);
     app.print_note(&report);
     let serving = ServingMembers::find(app, &args.config, &summary, &shares, &options).await?;
     serving.to_text().inspect(|warning| app.print_warning(warning));
@@ -147,6 +155,7 @@ pub(super) async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let mut json = created_json(&created);
     json["recovered_from"] = to_json(&summary);
     json["archive"] = json!(archived.map(|it| it.to_json(journal)));
+    json["key_stores"] = key_stores::to_json(&stores);
     json["serving_members"] = serving.to_json();
     json["journal"] = json!(journal.map(saved_keys::to_json));
     app.show(&json, |out| write_next_steps(out, &created, &args.config))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_analysis::change_list::{ChangeList, needs_review};
+use conclave_analysis::key_stores::StoreObject;
 use conclave_backup::JournalFault;
 use conclave_history::{JournalSummary, KeySummary, ReplaySummary};
 use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
@@ -205,6 +206,11 @@ fn describe_salvage(lines: &mut Vec<String>, journal: &JournalSummary) {
         lines.push("The saved material of these keys stays out, because it was deleted here, or never imported into this replica. If you need it, run `conclave key import` again:".into());
         add_list(lines, journal.withheld.clone());
     }
+    if !journal.store_objects.is_empty() {
+        lines.push("The added keys need these objects. A key store that the domain lacks comes back disconnected; run `conclave hsm connect NAME --pin-file FILE`:".into());
+        let objects = StoreObject::list(&journal.store_objects);
+        add_list(lines, objects.iter().map(StoreObject::describe).collect());
+    }
     describe_stored_keys(lines, &journal.stored_keys);
     if !journal.missing_accounts.is_empty() {
         lines.push("These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:".into());
@@ -292,6 +298,10 @@ fn describe_stored_keys(lines: &mut Vec<String>, stored: &StoredKeySummary) {
         lines.push("These stored keys stay out, because their parents were destroyed here:".into());
         add_list(lines, stored.orphaned.iter().map(ToString::to_string).collect());
     }
+    if stored.unchecked > 0 {
+        let unchecked = count(stored.unchecked, "stored key");
+        lines.push(format!("Not checked: {unchecked}, whose parent needs a key store."));
+    }
     if !stored.unreadable.is_empty() {
         lines.push("WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:".into());
         add_list(lines, stored.unreadable.iter().map(ToString::to_string).collect());
@@ -343,6 +353,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
     let stored_keys = json!({
         "new": stored.created,
         "changed": stored.changed,
+        "unchecked": stored.unchecked,
         "lost_names": Vec::from_iter(lost_names),
         "maybe_deleted": Vec::from_iter(stored.maybe_deleted.iter().map(ToString::to_string)),
         "orphaned": Vec::from_iter(stored.orphaned.iter().map(ToString::to_string)),
@@ -373,6 +384,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "last_saved": journal.last_ms.map(utc),
         "keys": Vec::from_iter(keys),
         "stored_keys": stored_keys,
+        "key_store_objects": StoreObject::list(&journal.store_objects),
         "missing_accounts": journal.missing_accounts,
         "destroyed": journal.destroyed,
         "erased_left_out": erased_json(&journal.erased_left_out),
@@ -436,6 +448,7 @@ mod tests {
             stored_keys: StoredKeySummary {
                 created: 2,
                 changed: 1,
+                unchecked: 1,
                 lost_names: vec![LostName { name: "disk".into(), loser: id(1), winner: id(2) }],
                 maybe_deleted: vec![id(4)],
                 unreadable: vec![id(3)],
@@ -455,6 +468,7 @@ mod tests {
              disk: 02020202020202020202020202020202, instead of 01010101010101010101010101010101\n\
              WARNING: These old stored keys come back, although they may have been deleted on purpose. If so, run `conclave stored-key destroy` again:\n  \
              04040404040404040404040404040404\n\
+             Not checked: 1 stored key, whose parent needs a key store.\n\
              WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:\n  \
              03030303030303030303030303030303\n\
              These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:\n  \

@@ -14,7 +14,7 @@ use crate::app::App;
 use crate::commands::operator::shares::read_or_prompt;
 use crate::commands::recover::{self, RecoveryFlags};
 use crate::commands::recover::{
-    archived_changes::ArchivedChanges, journal_flags::JournalFlags, saved_keys,
+    archived_changes::ArchivedChanges, journal_flags::JournalFlags, key_stores, saved_keys,
 };
 use crate::error::CliError;
 use crate::output::printable;
@@ -63,6 +63,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
         let found = saved.as_ref().map(|it| it.summary());
         let mut keys = saved_keys::describe_for_disk(&summary, found);
         keys.extend(archived.as_ref().map(|it| it.to_text(found)));
+        keys += &key_stores::to_text(&promotion.key_stores());
         let survey = app.wait("asking the members", promotion.survey()).await?;
         let facts = Some((survey.verdict.clone(), keys.clone()));
         let is_unconfirmed = |silent: &[String]| silent.iter().any(|it| !switched_off.contains(it));
@@ -91,6 +92,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
             verdict => break (survey, verdict),
         }
     };
+    let stores = promotion.key_stores();
     let old_files = promotion.old_files();
     let created = app.wait("promoting", promotion.commit(&verdict)).await?;
     let mut json = recover::created_json(&created);
@@ -105,6 +107,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
     json["recovered_from"] = recover::to_json(&summary);
     let found = saved.as_ref().map(|it| it.summary());
     json["journal"] = json!(found.map(saved_keys::to_json));
+    json["key_stores"] = key_stores::to_json(&stores);
     json["archive"] = json!(archived.map(|it| it.to_json(found)));
     app.show(&json, |out| {
         writeln!(out, "The old files are in {}.", old_files.display())?;

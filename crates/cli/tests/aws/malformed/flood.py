@@ -30,9 +30,10 @@ UNKNOWN = {"UnknownOperationException"}
 # A request with the allowed responses: an error in `names` (REFUSED: any error), or success if `may_succeed`.
 Case = collections.namedtuple("Case", "group what sent names may_succeed", defaults=(REFUSED, False))
 
-# Unsupported parameters. A request with any of them is refused regardless of the rest.
+# Unsupported parameters, and those that need a key store. A request with any of them is refused regardless of the rest.
 NEVER = {"CustomKeyStoreId", "XksKeyId", "Recipient", "BypassPolicyLockoutSafetyCheck"}
-IGNORED = {"ResourceOwners"}
+# The last two are the parts of a credential that is refused as a whole.
+IGNORED = {"ResourceOwners", "AccessKeyId", "RawSecretAccessKey"}
 PREFERRED = ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT", "ECC_NIST_P256", "AES_256")
 
 
@@ -64,7 +65,7 @@ def wrong(shape):
     if shape.type_name == "list":
         return ["x", 1, True, {}] + [[bad] for bad in wrong(shape.member)]
     if shape.type_name == "structure":
-        inner = [{name: bad} for name, of in shape.members.items() for bad in wrong(of)]
+        inner = [{name: bad} for name, of in shape.members.items() if name not in IGNORED for bad in wrong(of)]
         return ["x", 1, True, [], [1]] + inner[:8]
     return {
         "string": not_text,
@@ -81,10 +82,8 @@ class Operation:
         self.target = f"TrentService.{name}"
         shape = NODES[0].meta.service_model.operation_model(name).input_shape
         members = {} if shape is None else shape.members
-        # The node ignores the remaining parameters, such as all but the name of a custom key store.
+        # The node ignores the remaining parameters.
         looked_at = {it for it in members if it not in IGNORED}
-        if name.endswith("CustomKeyStore"):
-            looked_at &= {"CustomKeyStoreId", "CustomKeyStoreName"}
         self.members = {name: of for name, of in members.items() if name in looked_at}
         body = {} if shape is None else sample(shape, "", ring)
         self.body = {name: value for name, value in body.items() if name in looked_at}

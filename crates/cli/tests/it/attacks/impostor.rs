@@ -243,7 +243,7 @@ impl Impostor {
             | "ReadIndex" | "AddLearner" | "ChangeMembers" | "FetchChainEntries"
             | "GetPeerPosition" | "GetCheckpoint" | "StoreShare" | "TransferLeadership"
             | "Drain" | "GetSegmentStart" | "CheckHistory" | "FetchIssuerKeys" | "CheckArchive"
-            | "RemoveSender" => Vec::new(),
+            | "ExamineStoreObject" | "RemoveSender" => Vec::new(),
             "PollFence" => peer::PollFenceRequest { confirm_quorum: true }.encode_to_vec(),
             new => panic!("say what an impostor sends to the new method {new}"),
         }

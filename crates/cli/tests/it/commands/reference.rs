@@ -40,6 +40,8 @@ fn the_configuration_reference_has_exactly_the_keys_that_a_node_accepts() {
         let section = line.trim_matches(['[', ']']);
         if line.starts_with('[') && is_name(section) {
             let (parent, key) = section.rsplit_once('.').unwrap_or(("", section));
+            // The user names each store.
+            let (parent, key) = if parent == "key_stores" { ("", parent) } else { (parent, key) };
             let parent = if parent.is_empty() { String::new() } else { format!("[{parent}]") };
             keys_by_header.entry(parent).or_default().insert(key);
             header = line.to_owned();
@@ -61,6 +63,13 @@ fn the_configuration_reference_has_exactly_the_keys_that_a_node_accepts() {
         let accepted = if header == "[seal.kms]" {
             let of = |provider| accepted_after(&format!("{header}\nprovider = \"{provider}\""));
             of("conclave").into_iter().chain(of("aws")).chain(["provider".to_owned()]).collect()
+        } else if header == "[key_stores.main]" {
+            // A node reads the stores after the rest of a valid file.
+            let of_token = accepted_after(&format!("{reference}{header}\nmodule = \"/m\""));
+            of_token.into_iter().chain(["account".to_owned()]).collect()
+        } else if header == "[key_stores.partner]" {
+            let of_kms = accepted_after(&format!("{reference}{header}\nprovider = \"conclave\""));
+            of_kms.into_iter().chain(["provider", "other_keys"].map(str::to_owned)).collect()
         } else {
             accepted_after(&header)
         };

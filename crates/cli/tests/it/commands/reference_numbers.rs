@@ -18,6 +18,11 @@ further accounts | #, each => kms/src/model/account ACCOUNTS_MAX
 each with # principals => kms/src/model/account ACCOUNT_PRINCIPALS_MAX
 principals and # roles => kms/src/model/account ACCOUNT_ROLES_MAX
 a managed key | # => kms/src SERVICES_MAX
+key stores of an account | #, => kms/src/model/key_store KEY_STORES_MAX
+whose name has up to # bytes => kms/src/model/key_store NAME_BYTES_MAX
+whose PIN has up to # => kms/src/model/key_store PIN_BYTES_MAX
+objects in use in a key store | #, => kms/src/model/key_store OBJECTS_MAX
+a label of # bytes => kms/src/model/key_store LABEL_BYTES_MAX
 stored keys of a key | #, => kms/src/model/stored_key STORED_KEYS_MAX
 a stored key | # bytes => kms/src/params/payload.rs PLAINTEXT_BYTES_MAX
 a name of # bytes => kms/src/params/stored_key.rs STORED_NAME_BYTES_MAX
@@ -82,7 +87,8 @@ description of a cluster | #, => setup/src DESCRIPTION_BYTES_MAX
 a setup file | # => setup/src SETUP_BYTES_MAX
 recovery or `doctor --before` | # => server/src/config/mod.rs CONFIG_BYTES_MAX
 recovery or `doctor --before` | # => input/src PEM_BYTES_MAX
-a PIN file | # => hsm/src PIN_FILE_BYTES_MAX
+a file with an HSM secret | # => cli/src/commands/hsm SECRET_FILE_BYTES_MAX
+a PIN file | # => input/src PIN_FILE_BYTES_MAX
 a seal's key file | # => server/src/config/seal/file.rs KEY_FILE_BYTES_MAX
 recovery or `doctor --before` | # => remote-kms/src/files.rs FILE_BYTES_MAX
 recovery or `doctor --before` | # => agent/src/aws/credentials.rs FILE_BYTES_MAX
@@ -226,7 +232,8 @@ journal object | # => backup/src JOURNAL_FORMAT
 journal_object.proto), up to # => backup/src OBJECT_BYTES_MAX
 grant token | # => kms/src/params FORMAT
 share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
-| ciphertext | # => kms/src/ciphertext/mod.rs [0xC0, 0x4E, 0x56, 0x#]
+| ciphertext | # => kms/src/ciphertext/mod.rs PLAIN_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x56, 0x#]
+| ciphertext under a key store | # => kms/src/ciphertext/mod.rs STORE_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x56, 0x#]
 "#;
 
 #[test]

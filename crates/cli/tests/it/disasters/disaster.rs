@@ -4,6 +4,7 @@ use std::fs;
 
 use super::row::require;
 use super::site::{Site, eventually};
+use crate::harness::key_store::DevStore;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disaster {
@@ -85,6 +86,10 @@ fn restore(site: &mut Site) {
     lose_home_region(site);
     site.cluster.kill("n3");
     site.take_disk("n3");
+    let store = DevStore::of(&site.cluster);
+    if store.exists() {
+        store.replace_with_clone(&mut site.cluster, "n3");
+    }
     let backup = format!("{} --backup {}", site.storage("backups").display(), site.backup);
     site.follow_guide(&format!(
         "backup restore {backup} --history history.jsonl --config n3/conclave.toml --yes"

@@ -91,6 +91,9 @@ fn each_background_task_has_a_row() {
 }
 
 fn observe_domain_in_use(mut column: Column) {
+    if !conclave_hsm_faults::softhsm::ready() {
+        return;
+    }
     let mut site = Site::in_use();
     column.prepare_and_copy(&mut site, &[Phase::InUse, Phase::Relinked]);
     column.prepare(&mut site, &[Phase::AfterCopy]);

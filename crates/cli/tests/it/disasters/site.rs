@@ -43,7 +43,7 @@ pub(super) struct Site {
 
 impl Site {
     /// A domain with all listeners, a backup job, the key journal, a shipping target, an issuing
-    /// CA, an approver and a link.
+    /// CA, an approver, a link and a key store.
     pub(super) fn in_use() -> Self {
         let storage = tempfile::tempdir().unwrap();
         let backups = storage.path().join("backups");
@@ -55,7 +55,7 @@ impl Site {
              [audit]\narchive_to = {archive:?}\nlocal_gib = 0.1\n\
              [[audit.files]]\nname = \"files\"\ndir = {events:?}\n"
         );
-        let mut site = Self::start(storage, &sections, "--sigv4");
+        let mut site = Self::start(storage, &sections, "--sigv4 --key-store");
         site.other = Some(Cluster::start_with(1, &["--domain-name", OTHER, "--home", OTHER]));
 
         let xks = address();
@@ -106,12 +106,12 @@ impl Site {
         site
     }
 
-    fn start(storage: TempDir, sections: &str, flag: &str) -> Self {
+    fn start(storage: TempDir, sections: &str, further_flags: &str) -> Self {
         let file = storage.path().join("sections.toml");
         fs::write(&file, sections).unwrap();
         let topology = "--regions a,a,b --survive standby --home a";
-        let mut flags: Vec<_> = topology.split(' ').collect();
-        flags.extend(["--domain-name", OWN, flag, "--node-config", file.to_str().unwrap()]);
+        let mut flags: Vec<_> = topology.split(' ').chain(further_flags.split(' ')).collect();
+        flags.extend(["--domain-name", OWN, "--node-config", file.to_str().unwrap()]);
         Self {
             cluster: Cluster::start_with(NODES.len(), &flags),
             said: String::new(),
@@ -178,10 +178,14 @@ impl Site {
 
     /// A channel to `n1` for the principal with all roles. Must be called inside a runtime.
     pub(super) fn channel(&self) -> tonic::transport::Channel {
+        self.channel_to("n1")
+    }
+
+    pub(super) fn channel_to(&self, id: &str) -> tonic::transport::Channel {
         let pki = self.cluster.pki();
         let ahead = DAY * u32::try_from(self.days_passed).unwrap();
         channel_ahead(
-            &self.cluster.node("n1").api,
+            &self.cluster.node(id).api,
             &Certificate::load(&pki, "dev"),
             &Ca::of(&pki),
             ahead,

@@ -4,6 +4,7 @@ pub mod certificates;
 pub mod faults;
 pub mod files;
 pub mod journal;
+pub mod key_store;
 pub mod keys;
 pub mod load;
 pub mod machine;

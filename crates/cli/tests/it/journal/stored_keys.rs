@@ -49,7 +49,8 @@ fn no_file_has_a_value_and_a_restore_brings_the_stored_keys_back() {
     site.destroy();
     let report = site.restore(&["--backup", &backup]);
     let expected = json!({
-        "new": all.len() - 1, "changed": 1, "lost_names": [], "maybe_deleted": [], "orphaned": [], "unreadable": [],
+        "new": all.len() - 1, "changed": 1, "lost_names": [], "maybe_deleted": [], "orphaned": [],
+        "unreadable": [], "unchecked": 0,
     });
     assert_eq!(report["journal"]["stored_keys"], expected, "{report}");
     let successor = site.call("stored-key describe old --name disk");

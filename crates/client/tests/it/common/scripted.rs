@@ -41,6 +41,8 @@ pub(crate) enum ScriptedResponse {
     Unrecorded,
     /// The node has no such record, and cannot ask the domain.
     UnrecordedWhileSealed,
+    /// The node gets no answer from the key's store.
+    StoreFailing,
     /// The node never responds.
     Silence,
 }
@@ -122,6 +124,11 @@ async fn respond(
             trailers.insert("grpc-status", HeaderValue::from(Code::Unavailable as i32));
             trailers.insert("conclave-error", HeaderValue::from_static("KMSInternalException"));
             trailers.insert(CAUSE_HEADER, HeaderValue::from_static("unrecorded-certificate"));
+        }
+        ScriptedResponse::StoreFailing => {
+            trailers.insert("grpc-status", HeaderValue::from(Code::Unavailable as i32));
+            trailers.insert("conclave-error", HeaderValue::from_static("KeyUnavailableException"));
+            trailers.insert(CAUSE_HEADER, HeaderValue::from_static("key-store-failing"));
         }
         ScriptedResponse::Silence => std::future::pending().await,
     }

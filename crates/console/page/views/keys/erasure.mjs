@@ -6,6 +6,7 @@ import { h } from "../../ui/dom.mjs";
 import { utc } from "../../ui/format.mjs";
 import { go } from "../../ui/visit.mjs";
 import { card, chips, commandBlock, facts, link, notes, notice, prose } from "../../ui/widgets.mjs";
+import { objectsCard } from "./key-store.mjs";
 
 /** @import { ChangedKey, Erasure, Key, Tombstone } from "../../calls.d.ts" */
 /** @import { Visit } from "../../ui/visit.mjs" */
@@ -77,6 +78,7 @@ export async function tombstonePage(visit, tombstone) {
     stateNotice(tombstone),
     obstacles.map((detail) => notice("warn", "An obstacle delays the erasure", prose(detail))),
     card("Erasure", details, link("Audit entries", "audit", { resource: arn })),
+    objectsCard(tombstone.key_store_objects),
     erasure && receiptCard(arn, erasure, await isFurtherAccount(visit)),
   ];
 }

@@ -32,7 +32,7 @@ export function isEditable(key) {
  * @param {Key} key
  */
 export function isActive(key) {
-  return ["Enabled", "Creating", "Updating"].includes(key.state);
+  return ["Enabled", "Creating", "Updating", "Unavailable"].includes(key.state);
 }
 
 /**

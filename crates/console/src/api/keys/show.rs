@@ -2,6 +2,7 @@
 
 use conclave_analysis::access::{Rights, who_can};
 use conclave_analysis::inventory::has_imported_material;
+use conclave_analysis::key_stores::StoreObject;
 use conclave_analysis::{Copies, Pair};
 use conclave_inspect::access::{load_key, load_rights};
 use conclave_inspect::calls::describe_key;
@@ -51,6 +52,8 @@ pub(in crate::api) struct Key {
     usage: String,
     origin: String,
     imported: bool,
+    key_store: Option<String>,
+    key_store_objects: Vec<StoreObject>,
     created_ms: u64,
     deletion_ms: Option<u64>,
     tags: Vec<Pair>,
@@ -140,6 +143,8 @@ impl From<&v1::KeyMetadata> for Key {
             usage: key.key_usage.clone(),
             origin: key.origin.clone(),
             imported: has_imported_material(key),
+            key_store: Some(key.key_store.clone()).filter(|name| !name.is_empty()),
+            key_store_objects: StoreObject::list(&key.key_store_objects),
             created_ms: key.creation_date_ms,
             deletion_ms: key.deletion_date_ms,
             tags: Pair::list(&key.tags),

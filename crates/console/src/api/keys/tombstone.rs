@@ -1,6 +1,7 @@
 //! Shows the record of a destroyed key, and how far its erasure has come.
 
 use conclave_analysis::erasure::describe_outside;
+use conclave_analysis::key_stores::StoreObject;
 use conclave_proto::v1;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,7 @@ pub(in crate::api) struct Tombstone {
     erased_by_ms: Option<u64>,
     erasure: Option<Erasure>,
     outside: Vec<String>,
+    key_store_objects: Vec<StoreObject>,
     unswept_members: Vec<String>,
     obstacles: Vec<String>,
 }
@@ -58,6 +60,7 @@ pub(in crate::api) async fn show(call: Call, request: TombstoneRequest) -> CallR
         erased_by_ms: found.erased_by_date_ms,
         erasure,
         outside,
+        key_store_objects: StoreObject::list(&found.key_store_objects),
         unswept_members: found.unswept_members,
         obstacles: found.obstacles.into_iter().map(|obstacle| obstacle.detail).collect(),
     })

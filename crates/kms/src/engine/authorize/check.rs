@@ -329,7 +329,7 @@ impl Check {
             account: self.other_account.as_ref().unwrap_or(&subject.domain(txn.domain).account),
             spec: key.spec.name(),
             usage: key.usage.name(),
-            origin: if key.external { "EXTERNAL" } else { "AWS_KMS" },
+            origin: key.origin().name(),
             multi_region: key.multi_region,
             is_replica: !key.is_primary(),
             tags: &key.tags,

@@ -155,6 +155,7 @@ mod tests {
 
     fn outline(alias_bytes: usize, policy: Option<Arc<SharedPolicy>>) -> Arc<KeyOutline> {
         let stored = EditableKey::new(record::Key {
+            id: vec![0; 16],
             state: record::KeyState::Enabled as i32,
             spec: record::KeySpec::SymmetricDefault as i32,
             usage: record::KeyUsage::EncryptDecrypt as i32,

@@ -8,9 +8,10 @@ use crate::model::access::KeyFacts;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::{CREATING, KeyState, UPDATING};
+use crate::model::key_store::StoreOfKey;
 use crate::model::records::{EditableKey, RecordError, tag_pairs};
 use crate::model::replication::Replication;
-use crate::model::spec::{KeySpec, KeyUsage};
+use crate::model::spec::{KeySpec, KeyUsage, Origin};
 
 /// The memory of an outline without labels, together with its place in the catalog.
 const OUTLINE_BYTES: usize = 256;
@@ -20,7 +21,7 @@ const STRING_BYTES: usize = 32;
 pub(crate) struct KeyOutline {
     pub(crate) id: KeyId,
     pub(crate) created_ms: u64,
-    /// As in the key's metadata.
+    /// As in the key's metadata, while its store is connected.
     pub(crate) state: &'static str,
     /// Sorted, with the prefix `alias/`.
     pub(crate) aliases: Box<[String]>,
@@ -30,6 +31,7 @@ pub(crate) struct KeyOutline {
     pub(crate) policy: Option<Arc<SharedPolicy>>,
     /// Whether the key's metadata has an expiry of imported material.
     pub(crate) has_expiring_material: bool,
+    pub(crate) store: Option<Box<StoreOfKey>>,
     spec: KeySpec,
     usage: KeyUsage,
     external: bool,
@@ -72,6 +74,7 @@ impl KeyOutline {
                 .ok_or(RecordError::Spec { found: stored.spec })?,
             usage: KeyUsage::from_proto(stored.usage)
                 .ok_or(RecordError::Usage { found: stored.usage })?,
+            store: StoreOfKey::parse(stored)?.map(Box::new),
             external: stored.external,
             multi_region: stored.multi_region,
             is_replica: !copies.is_none_or(Replication::is_primary),
@@ -85,7 +88,7 @@ impl KeyOutline {
             account,
             spec: self.spec.name(),
             usage: self.usage.name(),
-            origin: if self.external { "EXTERNAL" } else { "AWS_KMS" },
+            origin: Origin::of(self.external, self.store.as_deref()).name(),
             multi_region: self.multi_region,
             is_replica: self.is_replica,
             tags: &self.tags,
@@ -99,7 +102,8 @@ impl KeyOutline {
     pub(crate) fn bytes(&self) -> usize {
         let tags = self.tags.iter().flat_map(|(name, value)| [name, value]);
         let labels = self.aliases.iter().chain(tags).map(|text| STRING_BYTES + text.len());
-        OUTLINE_BYTES + labels.sum::<usize>()
+        let store = self.store.as_ref().map_or(0, |_| size_of::<StoreOfKey>() + STRING_BYTES);
+        OUTLINE_BYTES + labels.sum::<usize>() + store
     }
 }
 

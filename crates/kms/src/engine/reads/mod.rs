@@ -25,6 +25,7 @@ mod certificates;
 pub(crate) mod erasure;
 pub(crate) mod identity;
 pub(crate) mod journal;
+pub(crate) mod key_stores;
 mod links;
 mod migrated_grants;
 mod outlines;

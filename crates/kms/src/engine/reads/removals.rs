@@ -20,8 +20,9 @@ impl Reads<'_> {
             return Ok(Vec::new());
         }
         let names = resources.into_iter().filter_map(|resource| right.name_on(resource));
+        let account = if right == Right::KeyStores { self.account } else { Account::First };
         let mut records: Vec<_> =
-            names.map(|name| self.name_id_in(Account::First, Kind::Removals, &name)).collect();
+            names.map(|name| self.name_id_in(account, Kind::Removals, &name)).collect();
         records.sort();
         records.dedup();
         Ok(records)

@@ -1,16 +1,22 @@
 //! The only way to write a key. The records that follow from the key change in the same txn.
 
+use conclave_crypto::Secret;
 use conclave_proto::record;
 use conclave_store::{RecordId, Write, newest_key_version};
+use prost::Message;
 
 use super::TxnBuilder;
 use crate::engine::plan::DecideError;
 use crate::engine::reads::journal::{marker_record_id, marker_write};
+use crate::engine::reads::key_stores::store_key_record_id;
 use crate::engine::reads::{key_record_id, scheduled_action_record_id};
 use crate::model::account::Account;
 use crate::model::journal::JournalMode;
 use crate::model::key_ref::KeyId;
-use crate::model::records::{EditableKey, canary};
+use crate::model::key_store::{KeyStore, StoreOfKey};
+use crate::model::material::Material;
+use crate::model::records::{EditableKey, KeyRecord, canary, new_version};
+use crate::model::spec::{KeySpec, KeyUsage};
 
 impl TxnBuilder<'_> {
     /// Writes a new key as a child of its account.
@@ -18,7 +24,62 @@ impl TxnBuilder<'_> {
         let write = self.encrypt_key(id, key)?;
         let account = Account::from_stored(&key.account).expect("a checked account has set it");
         self.writes.push(write.under(account.parent()));
+        if let Some(store) = parse_store(id, key)? {
+            let counted = Secret::from_vec(record::KeyStoreKey {}.encode_to_vec());
+            self.put_child(store.id.record(), store_key_record_id(id), &counted);
+        }
         Ok(())
+    }
+
+    /// Deletes a key. Its own object leaves the store's list, and so does a former default secret
+    /// with the store's last key.
+    pub(crate) fn delete_key(&mut self, key: &KeyRecord) -> Result<(), DecideError> {
+        self.delete(key_record_id(key.id));
+        let Some(of_key) = &key.store else { return Ok(()) };
+        self.delete(store_key_record_id(key.id));
+        let Some(store) = self.reads.key_store(of_key.id)? else { return Ok(()) };
+        // The guard on the count would conflict with every new key of a busy store.
+        let is_last =
+            self.reads.unguarded_keys_in(of_key.id) == 1 && self.reads.keys_in(of_key.id) == 1;
+        let mut changed = KeyStore::clone(&store);
+        changed.objects.retain(|used| match used.key {
+            Some(owner) => owner != key.id,
+            None => !is_last || store.default_secret.as_ref() == Some(&used.object),
+        });
+        if changed.objects != store.objects {
+            self.put_key_store(&changed);
+        }
+        Ok(())
+    }
+
+    /// A version with new material for a symmetric key. In a store, it keeps the key's own secret,
+    /// or else takes the present default secret.
+    pub(crate) fn generate_version(
+        &mut self,
+        key: &EditableKey,
+    ) -> Result<record::BackingKey, DecideError> {
+        let mut version = self.generate_version_with_last_object(key)?;
+        if let Some(of_key) = parse_store(key.key_id(), key)?.filter(|it| !it.has_own_object) {
+            let store = self.reads.key_store(of_key.id)?;
+            let store = store.filter(|it| it.account.to_stored() == key.account);
+            if let Some(default) = store.as_ref().and_then(|store| store.default_secret.as_ref()) {
+                version.object = Some(default.to_stored());
+            }
+        }
+        Ok(version)
+    }
+
+    /// For a key that comes back after a restore, whose store may have an older secret than the key.
+    pub(crate) fn generate_version_with_last_object(
+        &mut self,
+        key: &EditableKey,
+    ) -> Result<record::BackingKey, DecideError> {
+        let material =
+            Material::generate(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, self.entropy)?;
+        let mut version =
+            new_version(&material, key.key_id(), self.now_ms, self.reads.journal_mode()?);
+        version.object = key.backing_keys.last().and_then(|last| last.object.clone());
+        Ok(version)
     }
 
     /// Overwrites an existing key.
@@ -36,6 +97,8 @@ impl TxnBuilder<'_> {
     }
 
     fn encrypt_key(&mut self, id: KeyId, key: &EditableKey) -> Result<Write, DecideError> {
+        // No node could read a version that lacks its object.
+        parse_store(id, key)?;
         self.put_scheduled_action(id, key);
         if key.has_new_material() {
             self.mark_new_material(id, key)?;
@@ -102,4 +165,9 @@ impl TxnBuilder<'_> {
             self.put_message(record, &due);
         }
     }
+}
+
+fn parse_store(id: KeyId, key: &EditableKey) -> Result<Option<StoreOfKey>, DecideError> {
+    StoreOfKey::parse(key)
+        .map_err(|source| DecideError::Record { record: key_record_id(id), source })
 }

@@ -11,6 +11,7 @@
 //!   record under the *idempotency key*, which is equal for all attempts of a request.
 //! - The encrypted audit entry.
 
+mod key_stores;
 mod key_writes;
 mod stored_key_writes;
 
@@ -30,6 +31,7 @@ use conclave_store::limits::MAX_WRITES_PER_TXN;
 use conclave_store::{Kind, RecordId, RecordUse, TxnBody, Write};
 use prost::Message;
 
+pub(crate) use self::key_stores::Device;
 pub(crate) use super::abort::Abort;
 use super::audit_fields::{AccessTargets, AuditFields};
 use super::cache::Cache;
@@ -38,6 +40,7 @@ use super::idempotency::{IdempotencyRecord, WriteOutcome};
 use super::plan::{DecideError, Plan};
 use super::reads::{CallerAccount, Reads, RecordGuards, key_record_id};
 use super::response::Response;
+use super::store_question::StoreAnswers;
 use crate::model::action::{Action, USE_BY_SEAL};
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{DomainInfo, KeyId, KeyRef};
@@ -46,6 +49,7 @@ use crate::model::material::{KeyPair, Material};
 use crate::model::period::Days;
 use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord};
 use crate::model::refusal::Refusal;
+use crate::model::refusal::exception::RefusalClass;
 use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::spec::KeyUsage;
 
@@ -78,6 +82,9 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) approvers: Vec<record::Consent>,
     /// Whether the authorization has accepted the request under a `Delegation`.
     pub(crate) is_delegated: bool,
+    pub(super) is_dry_run: bool,
+    /// `None` outside a decision.
+    pub(super) store_answers: Option<&'a StoreAnswers>,
     is_principal_unknown: bool,
     idempotency_key: OnceCell<[u8; 32]>,
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
@@ -113,6 +120,8 @@ impl<'a> TxnBuilder<'a> {
             certificate_use: None,
             approvers: Vec::new(),
             is_delegated: false,
+            is_dry_run: false,
+            store_answers: None,
             is_principal_unknown: false,
             idempotency_key: OnceCell::new(),
             resources: Vec::new(),
@@ -137,6 +146,7 @@ impl<'a> TxnBuilder<'a> {
         self.entry.resources = fields.resources;
         self.entry.parameters = fields.parameters;
         self.entry.encryption_context = fields.context;
+        self.is_dry_run = fields.is_dry_run;
         for text in &fields.targets.documents {
             self.annotations.add_policy(text);
         }
@@ -193,6 +203,7 @@ impl<'a> TxnBuilder<'a> {
         check_usable(key.state, &arn)?;
         key.check_created(&arn)?;
         self.check_transit_keys(key)?;
+        self.device_of(key)?;
         if key.usage != usage {
             return Err(Refusal::KeyUsage { arn, usage: key.usage.name(), action }.into());
         }
@@ -346,8 +357,8 @@ impl<'a> TxnBuilder<'a> {
     ///   the late first attempt cannot take effect.
     ///
     /// The denial of an unknown principal gets the key but no record. Otherwise any certificate
-    /// holder could fill the store's table of idempotency records. A client hold gets no record
-    /// either, so that a retry succeeds after the hold.
+    /// holder could fill the store's table of idempotency records. A client hold and a failing key
+    /// store get no record either, so that a retry succeeds later, or at another node.
     pub(crate) fn finish(
         mut self,
         fingerprint: Option<[u8; 16]>,
@@ -364,9 +375,10 @@ impl<'a> TxnBuilder<'a> {
         {
             self.put_certificate_entry(record, &entry)?;
         }
+        let is_passing = reply.as_ref().is_err_and(|it| it.class() == RefusalClass::Unavailable);
         let (idempotency_key, idempotency_record) = match fingerprint {
             None => (None, Vec::new()),
-            Some(_) if self.is_principal_unknown || matches!(reply, Err(Refusal::ClientsHeld)) => {
+            Some(_) if self.is_principal_unknown || is_passing => {
                 (Some(self.idempotency_key()), Vec::new())
             }
             Some(fingerprint) => {

@@ -24,8 +24,10 @@ pub struct SeenCopies {
 impl Sweeps {
     /// The kinds of copies that a key may have outside the files of `voters`.
     pub fn find_outside(&self, key: &Tombstone, seen: SeenCopies, voters: &[u64]) -> Vec<Outside> {
-        // The tombstones of older versions say nothing about their keys.
-        let Some(created_ms) = key.created_ms else { return Outside::ALL.to_vec() };
+        // The tombstones of older versions say nothing about their keys, which had no store.
+        let Some(created_ms) = key.created_ms else {
+            return Outside::ALL.into_iter().filter(|kind| *kind != Outside::KeyStore).collect();
+        };
         let may_have_key = |at_ms: u64| at_ms != 0 && at_ms.saturating_add(LEEWAY_MS) >= created_ms;
         let happened = |at_ms| may_have_key(at_ms) || may_have_key(seen.unwatched_ms);
         let applies = |kind: &Outside| match kind {
@@ -41,6 +43,7 @@ impl Sweeps {
             }
             Outside::Replica => key.was_replicated,
             Outside::Imported => key.was_imported,
+            Outside::KeyStore => key.objects.iter().any(|object| object.is_pair),
         };
         Outside::ALL.into_iter().filter(applies).collect()
     }

@@ -6,7 +6,8 @@
 
 use conclave_proto::record;
 
-use super::key::{BackingKey, EditableKey, KeyRecord};
+use super::editable_key::EditableKey;
+use super::key::{BackingKey, KeyRecord};
 
 impl KeyRecord {
     /// The kept version, or else the newest version that is neither awaited nor restored. Has the

@@ -6,22 +6,18 @@
 //!
 //! Decoding moves key material into zeroizing types and wipes the intermediate protobuf message.
 
-use std::collections::BTreeSet;
-use std::ops::{Deref, DerefMut};
-
 use conclave_crypto::Secret;
 use conclave_proto::record;
-use prost::Message;
-use zeroize::Zeroize;
 
+use super::editable_key::{EditableKey, Rotation};
 use super::encoding::{RecordError, decode_key_id, stored_tags};
 use crate::model::account::Account;
-use crate::model::journal::HeldVersion;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
+use crate::model::key_store::{ObjectInUse, StoreObject, StoreOfKey};
 use crate::model::material::{KeyPair, Material, MaterialId};
 use crate::model::replication::Replication;
-use crate::model::spec::{KeySpec, KeyUsage, VERSIONS_MAX};
+use crate::model::spec::{KeySpec, KeyUsage, Origin};
 
 /// A decoded key with all backing keys.
 #[derive(Debug)]
@@ -54,6 +50,8 @@ pub(crate) struct KeyRecord {
     pub(crate) copies: Option<Replication>,
     /// Marks the first versions as those of Vault, which decrypt only Vault's own ciphertexts.
     pub(crate) transit: Option<record::TransitOrigin>,
+    /// Set exactly if the id [needs a store](KeyId::needs_key_store). Each version then has an object.
+    pub(crate) store: Option<Box<StoreOfKey>>,
 }
 
 /// A version of a key.
@@ -75,185 +73,6 @@ pub(crate) struct BackingKey {
     pub(crate) is_unsaved: bool,
     /// Taken from the key journal. Only decrypts.
     pub(crate) is_restored: bool,
-}
-
-/// How a version of a key became current.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rotation {
-    Automatic,
-    OnDemand,
-}
-
-impl Rotation {
-    /// The name in the AWS KMS API.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Automatic => "AUTOMATIC",
-            Self::OnDemand => "ON_DEMAND",
-        }
-    }
-
-    fn to_proto(self) -> record::RotationType {
-        match self {
-            Self::Automatic => record::RotationType::Automatic,
-            Self::OnDemand => record::RotationType::OnDemand,
-        }
-    }
-}
-
-/// The editable protobuf form of a key. Dropping the value wipes the key material.
-#[derive(Debug)]
-pub(crate) struct EditableKey {
-    /// Without the field `replication`.
-    key: record::Key,
-    pub(crate) copies: Option<Replication>,
-    /// The value of `due_ms` before any edits. The scheduler finds a key through a separate record
-    /// for this time, and `TxnBuilder::put_key` replaces that record if the time has changed.
-    pub(crate) stored_due_ms: Option<u64>,
-    /// The versions with material before any edits.
-    pub(super) stored_versions: BTreeSet<HeldVersion>,
-    /// Whether this is a new canary key, without which a backup is complete.
-    pub(crate) is_canary: bool,
-}
-
-impl EditableKey {
-    /// Wraps a key, as a key that is not stored yet.
-    pub(crate) fn new(key: record::Key) -> Self {
-        let stored_versions = BTreeSet::new();
-        Self { key, copies: None, stored_due_ms: None, stored_versions, is_canary: false }
-    }
-
-    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let mut stored = Self::new(record::Key::decode(plaintext.expose())?);
-        if let Some(copies) = stored.key.replication.take() {
-            stored.copies = Some(Replication::parse(&copies).ok_or(RecordError::Copies)?);
-        }
-        Ok(stored)
-    }
-
-    pub(crate) fn key_id(&self) -> KeyId {
-        KeyId::new(self.id.as_slice().try_into().expect("16 bytes"))
-    }
-
-    /// The state, as the next read of the record shows it.
-    pub(crate) fn key_state(&self) -> Option<KeyState> {
-        Some(match KeyState::from_proto(self.state, self.deletion_ms)? {
-            KeyState::Enabled | KeyState::Disabled if !self.has_all_material() => {
-                KeyState::PendingImport
-            }
-            state => state,
-        })
-    }
-
-    /// The versions, the pending version and the extra versions.
-    pub(crate) fn all_versions(&self) -> impl Iterator<Item = &record::BackingKey> {
-        self.backing_keys.iter().chain(&self.pending).chain(&self.extra)
-    }
-
-    /// See [`Self::all_versions`].
-    pub(crate) fn all_versions_mut(&mut self) -> impl Iterator<Item = &mut record::BackingKey> {
-        let key = &mut self.key;
-        key.backing_keys.iter_mut().chain(&mut key.pending).chain(&mut key.extra)
-    }
-
-    pub(super) fn wipe_material(&mut self) {
-        self.all_versions_mut().for_each(|key| key.material.zeroize());
-    }
-
-    /// The time of the next scheduled action: destruction, expiry of material, or rotation. Only
-    /// an enabled primary rotates, and not during a rotation.
-    pub(crate) fn due_ms(&self) -> Option<u64> {
-        let deletion = Some(self.deletion_ms).filter(|deletion_ms| *deletion_ms != 0);
-        let expiries = self
-            .all_versions()
-            .filter(|key| !key.material.is_empty())
-            .filter_map(|k| k.valid_to_ms);
-        let rotates = self.state == record::KeyState::Enabled as i32
-            && self.versions() < VERSIONS_MAX
-            && self.pending.is_none()
-            && self.copies.as_ref().is_none_or(Replication::is_primary);
-        let rotation = self.rotation.filter(|_| rotates).map(|rotation| rotation.next_ms);
-        expiries.chain(deletion).chain(rotation).min()
-    }
-
-    pub(crate) fn set_state(&mut self, state: KeyState) {
-        self.state = state.to_proto() as i32;
-        self.deletion_ms = state.deletion_ms();
-    }
-
-    /// Appends a new current version.
-    pub(crate) fn push_version(&mut self, mut added: record::BackingKey) {
-        added.version = self.versions() + 1;
-        self.backing_keys.push(added);
-    }
-
-    /// Rotates to generated material. The version is pending until all copies have stored it, and,
-    /// if it is flagged as unsaved, until the journal has.
-    pub(crate) fn start_rotation(
-        &mut self,
-        next: record::BackingKey,
-        rotation: Rotation,
-        now_ms: u64,
-    ) {
-        if self.copies.is_none() && !next.unsaved {
-            return self.rotate_to(next, rotation, now_ms);
-        }
-        let rotation = rotation.to_proto() as i32;
-        self.pending = Some(record::BackingKey { version: 0, rotation, ..next });
-    }
-
-    /// Appends a new current version and records the rotation.
-    pub(crate) fn rotate_to(
-        &mut self,
-        mut next: record::BackingKey,
-        rotation: Rotation,
-        now_ms: u64,
-    ) {
-        next.rotation = rotation.to_proto() as i32;
-        next.rotated_ms = now_ms;
-        next.restored = false;
-        self.push_version(next);
-    }
-
-    pub(crate) fn versions(&self) -> u32 {
-        u32::try_from(self.backing_keys.len()).expect("a key has at most VERSIONS_MAX versions")
-    }
-
-    /// Whether the key has versions and every version has material or is awaited.
-    pub(crate) fn has_all_material(&self) -> bool {
-        let mut versions = self.backing_keys.iter();
-        !self.backing_keys.is_empty() && versions.all(|it| !it.material.is_empty() || it.awaited)
-    }
-
-    pub(crate) fn encode(&self) -> Secret {
-        // Two concatenated messages decode as one.
-        let replication = self.copies.as_ref().map(Replication::to_record);
-        let tail = record::Key { replication, ..Default::default() }.encode_to_vec();
-        let mut encoded = Vec::with_capacity(self.encoded_len() + tail.len());
-        self.key.encode(&mut encoded).expect("a vector has room");
-        encoded.extend(tail);
-        Secret::from_vec(encoded)
-    }
-}
-
-impl Deref for EditableKey {
-    type Target = record::Key;
-
-    fn deref(&self) -> &record::Key {
-        &self.key
-    }
-}
-
-impl DerefMut for EditableKey {
-    fn deref_mut(&mut self) -> &mut record::Key {
-        &mut self.key
-    }
-}
-
-impl Drop for EditableKey {
-    fn drop(&mut self) {
-        self.wipe_material();
-    }
 }
 
 impl KeyRecord {
@@ -279,6 +98,7 @@ impl KeyRecord {
         }
         Ok(Self {
             id: decode_key_id(&stored.id)?,
+            store: StoreOfKey::parse(&stored)?.map(Box::new),
             account: Account::from_stored(&stored.account)?,
             spec,
             usage,
@@ -325,6 +145,12 @@ impl KeyRecord {
                 .collect(),
             replication: None,
             transit: self.transit,
+            key_store: self.store.iter().map(|store| store.name.as_str()).collect(),
+            has_own_object: self.store.as_ref().is_some_and(|store| store.has_own_object),
+            has_short_xks_key_id: self
+                .store
+                .as_ref()
+                .is_some_and(|store| store.has_short_xks_key_id),
         });
         stored.copies.clone_from(&self.copies);
         stored.stored_due_ms = stored.due_ms();
@@ -336,6 +162,27 @@ impl KeyRecord {
     pub(crate) fn has_all_material(&self) -> bool {
         let mut versions = self.backing_keys.iter();
         !self.backing_keys.is_empty() && versions.all(|it| it.material.is_some() || it.is_awaited)
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        Origin::of(self.external, self.store.as_deref())
+    }
+
+    /// The objects that the versions need, each once, and that of the newest version last.
+    pub(crate) fn objects(&self) -> Vec<ObjectInUse> {
+        let Some(store) = &self.store else { return Vec::new() };
+        let mut objects: Vec<ObjectInUse> = Vec::new();
+        let versions = self.all_versions().chain(self.backing_keys.last());
+        for object in versions.filter_map(BackingKey::object) {
+            objects.retain(|earlier| earlier.object != *object);
+            objects.push(ObjectInUse {
+                object: object.clone(),
+                key: store.has_own_object.then_some(self.id),
+                is_pair: self.spec.is_asymmetric(),
+                weaknesses: Vec::new(),
+            });
+        }
+        objects
     }
 
     /// Whether this copy may change the shared state. True for a key that was never replicated.
@@ -382,6 +229,11 @@ impl KeyRecord {
 }
 
 impl BackingKey {
+    /// The object that each use of this version needs.
+    pub(crate) fn object(&self) -> Option<&StoreObject> {
+        self.material.as_ref()?.object()
+    }
+
     fn decode(
         spec: KeySpec,
         usage: KeyUsage,
@@ -389,9 +241,14 @@ impl BackingKey {
         version: u32,
     ) -> Result<Self, RecordError> {
         let damaged = || RecordError::BackingKeys;
-        let material = match stored.material.as_slice() {
-            [] => None,
-            bytes => Some(Material::parse(spec, usage, bytes).map_err(|_| damaged())?),
+        let material = match (stored.material.as_slice(), &stored.object) {
+            (bytes, Some(object)) => {
+                let material = StoreObject::from_stored(&object.label, &object.fingerprint)
+                    .and_then(|object| Material::parse_for_store(spec, usage, bytes, object));
+                Some(material.ok_or(RecordError::KeyStore)?)
+            }
+            ([], None) => None,
+            (bytes, None) => Some(Material::parse(spec, usage, bytes).map_err(|_| damaged())?),
         };
         if stored.version != version {
             return Err(damaged());
@@ -428,6 +285,7 @@ impl BackingKey {
             awaited: key.is_awaited,
             unsaved: key.is_unsaved,
             restored: key.is_restored,
+            object: key.object().map(StoreObject::to_stored),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use conclave_crypto::Secret;
 
+use super::editable_key::EditableKey;
 use super::encoding::{RecordError, decode_key_id, tag_pairs};
-use super::key::EditableKey;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
 use crate::model::replication::Replication;

@@ -8,6 +8,7 @@ mod approval;
 pub mod canary;
 mod certificate_entry;
 mod check;
+mod editable_key;
 mod encoding;
 mod grant;
 mod kept_version;
@@ -24,10 +25,11 @@ pub(crate) use certificate_entry::{
     entry_after_use, entry_kind, entry_lineage, entry_record_id, new_certificate_entry,
 };
 pub use check::check_record;
+pub(crate) use editable_key::{EditableKey, Rotation};
 pub use encoding::RecordError;
 pub(crate) use encoding::{stored_tags, tag_pairs};
 pub(crate) use grant::GrantRecord;
-pub(crate) use key::{BackingKey, EditableKey, KeyRecord, Rotation};
+pub(crate) use key::{BackingKey, KeyRecord};
 pub(crate) use key_policy::KeyPolicyRecord;
 pub(crate) use key_tags::KeyTags;
 pub use principal::encode_principal;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use conclave_crypto::Secret;
 use conclave_proto::record;
 
-use super::key::EditableKey;
+use super::editable_key::EditableKey;
 use crate::model::material::MaterialId;
 use crate::model::replication::{Bug, Content, Replication, SharedState, Version};
 

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use conclave_proto::record;
 
-use super::key::{EditableKey, KeyRecord};
+use super::editable_key::EditableKey;
+use super::key::KeyRecord;
 use crate::model::journal::{HeldVersion, JournalMode};
 use crate::model::key_ref::KeyId;
+use crate::model::key_store::StoreObject;
 use crate::model::material::Material;
 use crate::model::refusal::journal::JournalRefusal;
 use crate::model::spec::VERSIONS_MAX;
@@ -24,6 +26,7 @@ pub(crate) fn new_version(
         id: material.id(id).to_vec(),
         created_ms: now_ms,
         unsaved: mode == JournalMode::Require,
+        object: material.object().map(StoreObject::to_stored),
         ..Default::default()
     }
 }

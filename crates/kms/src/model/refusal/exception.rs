@@ -44,13 +44,20 @@ impl RefusalClass {
             | Exception::InvalidArn
             | Exception::InvalidImportToken
             | Exception::ExpiredImportToken
-            | Exception::IncorrectKeyMaterial => Self::Request,
-            Exception::NotFound | Exception::CustomKeyStoreNotFound => Self::Missing,
-            Exception::AlreadyExists => Self::Exists,
+            | Exception::IncorrectKeyMaterial
+            | Exception::XksKeyInvalidConfiguration => Self::Request,
+            Exception::NotFound | Exception::CustomKeyStoreNotFound | Exception::XksKeyNotFound => {
+                Self::Missing
+            }
+            Exception::AlreadyExists
+            | Exception::CustomKeyStoreNameInUse
+            | Exception::XksKeyAlreadyInUse => Self::Exists,
             Exception::AccessDenied => Self::Denied,
             Exception::Disabled
             | Exception::InvalidState
             | Exception::DryRun
+            | Exception::CustomKeyStoreInvalidState
+            | Exception::CustomKeyStoreHasKeys
             | Exception::Conflict => Self::State,
             Exception::LimitExceeded | Exception::Throttling => Self::Limit,
             Exception::KeyUnavailable => Self::Unavailable,

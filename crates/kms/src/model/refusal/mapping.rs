@@ -26,6 +26,7 @@ impl Refusal {
             Self::Link(refusal) => refusal.exception(),
             Self::Journal(refusal) => refusal.exception(),
             Self::StoredKey(refusal) => refusal.exception(),
+            Self::KeyStore(refusal) => refusal.exception(),
             Self::Identity(refusal) => refusal.exception(),
             Self::Certificate(refusal) => refusal.exception(),
             Self::AliasReserved => Exception::NotAuthorized,
@@ -108,7 +109,6 @@ impl Refusal {
             Self::KeyMaterialMismatch | Self::DuplicateKeyMaterial => {
                 Exception::IncorrectKeyMaterial
             }
-            Self::UnknownCustomKeyStore { .. } => Exception::CustomKeyStoreNotFound,
             Self::InvalidSignature => Exception::InvalidSignature,
             Self::InvalidMac => Exception::InvalidMac,
             Self::DryRun => Exception::DryRun,
@@ -149,6 +149,7 @@ impl Refusal {
             Self::ClientsHeld => RefusalCause::ClientsHeld,
             Self::Journal(refusal) => return refusal.cause(),
             Self::StoredKey(refusal) => return refusal.cause(),
+            Self::KeyStore(refusal) => return refusal.cause(),
             Self::Replayed { cause, .. } => return *cause,
             _ => return None,
         })

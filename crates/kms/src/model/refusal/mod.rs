@@ -12,6 +12,7 @@ pub(crate) mod identity;
 pub(crate) mod integration;
 pub(crate) mod invalid;
 pub(crate) mod journal;
+pub(crate) mod key_store;
 pub(crate) mod link;
 mod mapping;
 pub(crate) mod mark;
@@ -31,6 +32,7 @@ use self::identity::IdentityRefusal;
 use self::integration::IntegrationRefusal;
 use self::invalid::{Invalid, InvalidTags, MaterialError};
 use self::journal::JournalRefusal;
+use self::key_store::KeyStoreRefusal;
 use self::link::LinkRefusal;
 use self::mark::MarkRefusal;
 use self::principal::PrincipalProblem;
@@ -60,6 +62,8 @@ pub enum Refusal {
     Journal(#[from] JournalRefusal),
     #[error(transparent)]
     StoredKey(#[from] StoredKeyRefusal),
+    #[error(transparent)]
+    KeyStore(#[from] KeyStoreRefusal),
     #[error(transparent)]
     Identity(#[from] IdentityRefusal),
     #[error(transparent)]
@@ -209,8 +213,6 @@ pub enum Refusal {
     NotDestroyed { arn: String },
     #[error("{arn} is not a multi-region primary key.")]
     NotPrimary { arn: String },
-    #[error("Custom key store '{given}' does not exist: custom key stores are not supported")]
-    UnknownCustomKeyStore { given: String },
     #[error("{arn} origin is {origin} which is not valid for this operation.")]
     Origin { arn: String, origin: &'static str },
     #[error(

@@ -2,7 +2,7 @@
 //! for a week.
 //!
 //! The id and the name stay taken, because policies, grants and certificates may still contain them.
-//! The account's other records stay too, but admit nobody.
+//! Its key stores go. Its other records stay, but admit nobody.
 
 use conclave_input::time::DAY_MS;
 use conclave_proto::record;
@@ -59,6 +59,12 @@ impl WriteOperation for RemoveAccount {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let LiveAccount { account, stored } = self.check(txn)?;
         txn.add_affected_account(account);
+        // Nobody else could delete them, and the nodes would keep their PINs.
+        if txn.reads.has(Feature::KeyStores)? {
+            for store in txn.reads.key_stores_of(account)? {
+                txn.delete(store.id.record());
+            }
+        }
         txn.put_account(&record::Account { removed: true, ..stored })?;
         Ok(WriteOutcome::empty(txn.now_ms))
     }

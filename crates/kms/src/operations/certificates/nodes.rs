@@ -52,7 +52,12 @@ pub fn issue_for_restore(
         Ok(issued) => Ok(Ok(issued)),
         Err(Abort::Refused(refusal)) => Ok(Err(refusal)),
         Err(Abort::Failed(error)) => Err(error),
-        Err(Abort::NeedsComputation(_) | Abort::NeedsAnswer(_) | Abort::NeedsTurn) => {
+        Err(
+            Abort::NeedsComputation(_)
+            | Abort::NeedsAnswer(_)
+            | Abort::NeedsStore(_)
+            | Abort::NeedsTurn,
+        ) => {
             unreachable!("the issuing CA signs at once")
         }
     }

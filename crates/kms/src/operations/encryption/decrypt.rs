@@ -10,7 +10,8 @@ use super::encrypt::{EncryptParams, oaep_padding, parse_encryption_algorithm};
 use crate::ciphertext::{Envelope, transit};
 use crate::engine::computation::ComputedValue;
 use crate::model::algorithm::EncryptionAlgorithm;
-use crate::model::material::material_id_text;
+use crate::model::material::{Material, material_id_text};
+use crate::model::records::BackingKey;
 use crate::operations::prelude::*;
 use crate::params::CiphertextBlob;
 
@@ -174,19 +175,53 @@ pub(crate) fn decrypt(
     if params.algorithm != EncryptionAlgorithm::SymmetricDefault {
         return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
     }
-    let mut refusal = Refusal::InvalidCiphertext;
-    for version in key.versions_numbered(envelope.header.version) {
-        let Some(material) = &version.material else {
-            refusal = Refusal::PendingImport { arn: txn.key_arn(&key) };
-            continue;
-        };
-        let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
-        if let Some(plaintext) = envelope.decrypt(material, &params.context) {
-            let (key_arn, material_id) = (txn.key_arn(&key), Some(material_id_text(&version.id)));
-            return Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id });
+    let key_arn = txn.key_arn(&key);
+    let mut versions = key.versions_numbered(envelope.header.version);
+    match decrypt_envelope(txn, &key, &envelope, &params.context)? {
+        Some((plaintext, version)) => {
+            let material_id = Some(material_id_text(&version.id));
+            Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id })
+        }
+        None if versions.any(|version| version.material.is_none()) => {
+            Err(Refusal::PendingImport { arn: key_arn }.into())
+        }
+        None => Err(Refusal::InvalidCiphertext.into()),
+    }
+}
+
+/// The plaintext, and the version that has decrypted it.
+pub(crate) fn decrypt_envelope<'k>(
+    txn: &mut TxnBuilder<'_>,
+    key: &'k KeyRecord,
+    envelope: &Envelope<'_>,
+    context: &EncryptionContext,
+) -> Result<Option<(Secret, &'k BackingKey)>, Abort> {
+    try_versions(key, envelope.header.version, |material| match material {
+        Material::StoreHalf { key: half, secret } => {
+            let device = txn.device_of_store_key(key)?;
+            envelope.decrypt_with_store(half, context, |challenge| device.mac(secret, challenge))
+        }
+        material => Ok(material.symmetric().and_then(|it| envelope.decrypt(it, context))),
+    })
+}
+
+/// Tries each version with this number. After a restore, two of them can need different objects,
+/// so a failing object matters only if no other version decrypts.
+pub(crate) fn try_versions(
+    key: &KeyRecord,
+    number: u32,
+    mut decrypt: impl FnMut(&Material) -> Result<Option<Secret>, Abort>,
+) -> Result<Option<(Secret, &BackingKey)>, Abort> {
+    let mut failure = None;
+    for version in key.versions_numbered(number) {
+        match version.material.as_ref().map_or(Ok(None), &mut decrypt) {
+            Ok(Some(plaintext)) => return Ok(Some((plaintext, version))),
+            Ok(None) => {}
+            Err(Abort::Refused(refusal)) => failure = Some(refusal),
+            Err(other) => return Err(other),
         }
     }
-    Err(refusal.into())
+    failure.map_or(Ok(None), |refusal| Err(refusal.into()))
 }
 
 fn decrypt_transit(

@@ -4,13 +4,15 @@
 //! server releases the ciphertext only after the transaction has committed. The commit fails if the
 //! key has changed since `perform` read the key.
 
+use std::sync::Arc;
+
 use conclave_audit::parameters::{DESTINATION_KEY_VERSION, KEY_VERSION};
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::{EncryptError, Oaep};
 
 use crate::ciphertext::{self, Header};
 use crate::model::algorithm::EncryptionAlgorithm;
-use crate::model::material::material_id_text;
+use crate::model::material::{Material, material_id_text};
 use crate::operations::prelude::*;
 use crate::params::Plaintext;
 
@@ -81,6 +83,21 @@ impl EncryptParams {
         Self { key, algorithm: EncryptionAlgorithm::SymmetricDefault, context }
     }
 
+    /// Finds the key, and checks that it can encrypt with the algorithm.
+    pub(super) fn find_key(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        action: Action,
+    ) -> Result<Arc<KeyRecord>, Abort> {
+        let key = txn.find_usable_key(&self.key, KeyUsage::EncryptDecrypt, action)?;
+        if !key.spec.encryption_algorithms().contains(&self.algorithm) {
+            let algorithm = self.algorithm.name();
+            return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
+        }
+        txn.current_version(&key)?;
+        Ok(key)
+    }
+
     pub(crate) fn check_context(
         algorithm: EncryptionAlgorithm,
         context: &EncryptionContext,
@@ -111,11 +128,8 @@ pub(crate) fn encrypt(
     encryption: &EncryptParams,
     plaintext: &Secret,
 ) -> Result<EncryptOutput, Abort> {
-    let key = txn.find_usable_key(&encryption.key, KeyUsage::EncryptDecrypt, action)?;
+    let key = encryption.find_key(txn, action)?;
     let (arn, algorithm) = (txn.key_arn(&key), encryption.algorithm.name());
-    if !key.spec.encryption_algorithms().contains(&encryption.algorithm) {
-        return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
-    }
     let (version, current) = txn.current_version(&key)?;
     if let Some(oaep) = oaep_padding(encryption.algorithm) {
         let KeyPair::RsaDecrypt(pair) = txn.key_pair(&key, current)? else {
@@ -130,14 +144,30 @@ pub(crate) fn encrypt(
         };
         return Ok(EncryptOutput { ciphertext, key_arn: arn, algorithm, material_id: None });
     }
-    let Some(material) = current.material.as_ref().and_then(|material| material.symmetric()) else {
-        return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
+    let header = Header { key: key.id, version };
+    let context = &encryption.context;
+    let ciphertext = match &current.material {
+        Some(Material::Symmetric(material)) => {
+            ciphertext::encrypt(header, material, context, plaintext, txn.entropy)
+        }
+        Some(Material::StoreHalf { key: half, secret }) => {
+            let device = txn.device_of_store_key(&key)?;
+            let salt = txn.salt();
+            let ask = |challenge| device.mac(secret, challenge);
+            ciphertext::encrypt_with_store(
+                header,
+                half,
+                &salt,
+                context,
+                plaintext,
+                txn.entropy,
+                ask,
+            )?
+        }
+        _ => return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into()),
     };
     let name = if action == Action::ReEncrypt { DESTINATION_KEY_VERSION } else { KEY_VERSION };
     txn.add_parameter(name, version.to_string());
-    let header = Header { key: key.id, version };
-    let ciphertext =
-        ciphertext::encrypt(header, material, &encryption.context, plaintext, txn.entropy);
     let material_id = Some(material_id_text(&current.id));
     Ok(EncryptOutput { ciphertext, key_arn: arn, algorithm, material_id })
 }

@@ -16,7 +16,7 @@ impl GenerateRandom {
             return Err(Refusal::unsupported("Recipient"));
         }
         if !request.custom_key_store_id.is_empty() {
-            return Err(Refusal::unsupported("A custom key store"));
+            return Err(Refusal::unsupported("Random bytes from a key store"));
         }
         Ok(Self { bytes: RandomBytes::parse(request.number_of_bytes)? })
     }

@@ -10,6 +10,7 @@ mod generate_random;
 mod re_encrypt;
 
 pub(crate) use decrypt::Decrypt;
+pub(super) use decrypt::{decrypt_envelope, try_versions};
 pub(crate) use encrypt::{Encrypt, EncryptParams, encrypt};
 pub(crate) use generate_data_key::GenerateDataKey;
 pub(crate) use generate_data_key_pair::GenerateDataKeyPair;

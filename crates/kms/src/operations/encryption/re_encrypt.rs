@@ -65,7 +65,12 @@ impl Operation for ReEncrypt {
 
 impl ReadOperation for ReEncrypt {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let decrypted = decrypt(txn, Action::ReEncrypt, &self.source)?;
+        let decrypted = decrypt(txn, Action::ReEncrypt, &self.source);
+        // A dry run ends at the question, and the device must not work for a request that will fail.
+        if matches!(decrypted, Err(Abort::NeedsStore(_))) {
+            self.destination.find_key(txn, Action::ReEncrypt)?;
+        }
+        let decrypted = decrypted?;
         // A ciphertext of Vault can hold more than Decrypt would accept again.
         let hint = "; decrypt the data, and encrypt it under a data key";
         check_len("plaintext", decrypted.plaintext.len(), 0, PLAINTEXT_BYTES_MAX, hint)?;

@@ -8,7 +8,7 @@ pub(super) fn check_external(key: &KeyRecord, arn: &str) -> Result<(), Refusal> 
     if key.external {
         return Ok(());
     }
-    Err(Refusal::Origin { arn: arn.to_owned(), origin: "AWS_KMS" })
+    Err(Refusal::Origin { arn: arn.to_owned(), origin: key.origin().name() })
 }
 
 /// Like [`check_external`], but first refuses keys pending deletion.

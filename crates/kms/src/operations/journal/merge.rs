@@ -92,6 +92,7 @@ impl MergedKey {
         own.account == saved.account
             && own.spec == saved.spec
             && own.usage == saved.usage
+            && own.key_store == saved.key_store
             && (is_transit_import || own.external == saved.external && own.transit == saved.transit)
     }
 

@@ -27,12 +27,12 @@ use crate::engine::request::{Request, RequestKind};
 use crate::engine::response::{RestoreEffect, RestoredKey};
 use crate::model::account::suspension::suspended_since_ms;
 use crate::model::key_ref::AliasName;
-use crate::model::material::Material;
-use crate::model::records::{AliasRecord, EditableKey, KeyPolicyRecord, Rotation, new_version};
+use crate::model::records::{AliasRecord, EditableKey, KeyPolicyRecord, Rotation};
 use crate::model::refusal::journal::JournalRefusal;
 use crate::model::replication::CopyId;
 use crate::model::residency::{Regions, Rules};
 use crate::model::spec::VERSIONS_MAX;
+use crate::operations::key_stores::restore_objects;
 use crate::operations::prelude::*;
 use crate::operations::replication::{check_changeable, save_key, save_new_key};
 
@@ -233,6 +233,10 @@ impl RestoreKey {
             Some(_) => RestoreEffect::Extended,
         };
         result.versions = added;
+        for used in self.states().flat_map(KeyRecord::objects) {
+            result.objects.retain(|earlier| *earlier != used);
+            result.objects.push(used);
+        }
         result.has_unfit_material = has_unfit_material;
         result.is_disabled = stored.key_state() == Some(KeyState::Disabled)
             && own.as_ref().is_none_or(|own| own.state != KeyState::Disabled);
@@ -312,7 +316,7 @@ impl RestoreKey {
         txn.add_parameter(CREATED, "true".to_owned());
         txn.add_parameter("KeySpec", key.spec.name().to_owned());
         txn.add_parameter("KeyUsage", key.usage.name().to_owned());
-        txn.add_parameter("Origin", if key.external { "EXTERNAL" } else { "AWS_KMS" }.to_owned());
+        txn.add_parameter("Origin", key.origin().name().to_owned());
         for (name, value) in &key.tags {
             txn.add_parameter(&format!("Tag.{name}"), value.clone());
         }
@@ -409,6 +413,7 @@ impl ReadOperation for RestoreKey {
             txn.add_parameter("MaterialLeftOut", "true".to_owned());
         }
         if let Some(mut stored) = merged.filter(|_| result.effect != RestoreEffect::Unchanged) {
+            restore_objects(txn, &self.newest.key, &result.objects)?;
             if result.versions > 0 {
                 rotate(txn, &mut stored)?;
             }
@@ -428,8 +433,7 @@ impl ReadOperation for RestoreKey {
 /// Gives the key material that no repository has had. A key with copies rotates when its primary
 /// next settles it, and other keys cannot rotate by themselves.
 fn rotate(txn: &mut TxnBuilder<'_>, stored: &mut EditableKey) -> Result<(), DecideError> {
-    let (spec, usage) = (KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    if stored.spec != spec.to_proto() as i32
+    if stored.spec != KeySpec::SymmetricDefault.to_proto() as i32
         || stored.external
         || stored.copies.is_some()
         || stored.pending.is_some()
@@ -437,8 +441,7 @@ fn rotate(txn: &mut TxnBuilder<'_>, stored: &mut EditableKey) -> Result<(), Deci
     {
         return Ok(());
     }
-    let material = Material::generate(spec, usage, txn.entropy)?;
-    let next = new_version(&material, stored.key_id(), txn.now_ms, txn.reads.journal_mode()?);
+    let next = txn.generate_version_with_last_object(stored)?;
     stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
     txn.add_parameter("Rotated", "true".to_owned());
     Ok(())

@@ -15,7 +15,7 @@ use crate::engine::reads::Reads;
 use crate::engine::response::RestoreEffect;
 use crate::model::stored_key::{StoredKeyId, StoredKeyRecord, deletion_ms_after};
 use crate::operations::prelude::*;
-use crate::operations::stored_keys::decrypt_value;
+use crate::operations::stored_keys::is_readable;
 
 /// Why a saved state of a stored key is skipped.
 pub const OTHER_VALUE: &str = "the journal has another value for the stored key with this id";
@@ -41,6 +41,8 @@ pub struct StoredKeySummary {
     /// The stored keys that come back although no version of their parent decrypts them. They keep
     /// their names, so that no client takes them for missing and creates another key.
     pub unreadable: Vec<StoredKeyId>,
+    /// The number of stored keys whose parent needs a key store, so that no preview can decrypt them.
+    pub unchecked: usize,
     /// The stored keys that become readable although the backup's history may have deleted them. A
     /// deletion leaves no tombstone, so it looks like a stored key that an earlier restore left out.
     pub maybe_deleted: Vec<StoredKeyId>,
@@ -125,7 +127,9 @@ impl<'a> StoredKeyPreview<'a> {
                 summary.changed_until_ms.insert(id, dates.changed_ms);
             }
             // Deleted material comes back with its next import.
-            if parent.has_all_material() && decrypt_value(&parent, &restore.merged).is_none() {
+            if parent.store.is_some() {
+                summary.unchecked += 1;
+            } else if parent.has_all_material() && !is_readable(&parent, &restore.merged) {
                 summary.unreadable.push(id);
             }
             restored.insert(id, restore.merged);

@@ -64,7 +64,7 @@ impl ReadOperation for DeriveSharedSecret {
             key_id: txn.key_arn(&key),
             shared_secret: shared.expose().to_vec(),
             key_agreement_algorithm: KeyAgreementAlgorithm::Ecdh.name().to_owned(),
-            key_origin: if key.external { "EXTERNAL" } else { "AWS_KMS" }.to_owned(),
+            key_origin: key.origin().name().to_owned(),
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! CreateKey: creates a key, optionally with an alias and a key policy.
+//! CreateKey: creates a key, optionally with an alias and a key policy, and in a key store.
 
 use conclave_audit::parameters::ALIAS;
 use conclave_proto::record;
@@ -6,10 +6,11 @@ use conclave_proto::record;
 use super::first_version::FirstVersion;
 use crate::model::key_ref::AliasName;
 use crate::model::material::LazyMaterial;
-use crate::model::records::{EditableKey, canary, stored_tags};
+use crate::model::records::{EditableKey, canary, new_version, stored_tags};
 use crate::model::spec::Origin;
 use crate::operations::access::unknown_names::Names;
 use crate::operations::aliases::create_alias;
+use crate::operations::key_stores::{ChosenObject, StoreChoice};
 use crate::operations::metadata::{KeyProperties, api_tags, show_as_creating};
 use crate::operations::policies::{annotate_default_policy, describe_policy, put_policy};
 use crate::operations::prelude::*;
@@ -18,6 +19,7 @@ use crate::params::{Description, PolicyDocument, Tags};
 #[derive(Debug)]
 pub(crate) struct CreateKey {
     properties: KeyProperties,
+    store: Option<StoreChoice>,
     material: FirstVersion,
     description: Description,
     tags: Tags,
@@ -47,19 +49,11 @@ impl CreateKey {
         if spec == KeySpec::Sm2 {
             return Err(Refusal::unsupported("Key spec SM2"));
         }
-        let external = match request.origin.as_str() {
-            "" => false,
-            origin => match Origin::parse("origin", origin)? {
-                Origin::AwsKms => false,
-                Origin::External => true,
-                Origin::AwsCloudHsm | Origin::ExternalKeyStore => {
-                    return Err(Refusal::unsupported("A custom key store"));
-                }
-            },
+        let origin = match request.origin.as_str() {
+            "" => Origin::AwsKms,
+            origin => Origin::parse("origin", origin)?,
         };
-        if !request.custom_key_store_id.is_empty() || !request.xks_key_id.is_empty() {
-            return Err(Refusal::unsupported("A custom key store"));
-        }
+        let store = StoreChoice::parse(&request, origin, spec, usage)?;
         let alias = match request.alias.as_str() {
             "" => None,
             alias => Some(AliasName::parse(alias)?),
@@ -69,7 +63,8 @@ impl CreateKey {
             policy => Some(PolicyDocument::parse(policy)?),
         };
         Ok(Self {
-            properties: KeyProperties { spec, usage, external, multi_region: request.multi_region },
+            properties: KeyProperties { spec, usage, origin, multi_region: request.multi_region },
+            store,
             material: FirstVersion::new(spec, usage),
             description: Description::parse(request.description)?,
             tags: Tags::parse_proto(request.tags)?,
@@ -88,7 +83,10 @@ impl Operation for CreateKey {
     fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.put("KeySpec", self.properties.spec.name());
         audit.put("KeyUsage", self.properties.usage.name());
-        audit.put("Origin", if self.properties.external { "EXTERNAL" } else { "AWS_KMS" });
+        audit.put("Origin", self.properties.origin.name());
+        if let Some(store) = &self.store {
+            store.describe(audit);
+        }
         audit.put_non_empty(ALIAS, self.alias.as_ref().map_or("", AliasName::as_str));
         audit.put_non_empty("Description", self.description.as_str());
         audit.put_all("Tag.", self.tags.pairs());
@@ -107,7 +105,7 @@ impl Operation for CreateKey {
     }
 
     fn material_to_generate(&self) -> Option<&LazyMaterial> {
-        (!self.properties.external).then_some(&self.material.prepared)
+        (self.properties.origin == Origin::AwsKms).then_some(&self.material.prepared)
     }
 }
 
@@ -119,8 +117,14 @@ impl WriteOperation for CreateKey {
         if self.properties.multi_region && !txn.account().is_first() {
             return Err(Refusal::unsupported("A multi-region key outside the first account").into());
         }
+        let KeyProperties { spec, usage, origin, multi_region } = self.properties;
+        let chosen = self.store.as_ref().map(|store| store.choose(txn, spec)).transpose()?;
         let id = KeyId::new(txn.keyring.derived_key_id(&txn.idempotency_key()));
-        let id = if self.properties.multi_region { id.into_multi_region() } else { id };
+        let id = match &chosen {
+            Some(chosen) => chosen.own_key_id.unwrap_or(id.into_key_store()),
+            None if multi_region => id.into_multi_region(),
+            None => id,
+        };
         txn.add_key_resource(id);
         if txn.reads.key(id)?.is_some() || txn.reads.tombstone(id)?.is_some() {
             return Err(Refusal::KeyExists { arn: txn.domain.key_arn(id) }.into());
@@ -138,7 +142,7 @@ impl WriteOperation for CreateKey {
             Some(policy) => put_policy(txn, id, policy, self.bypass_lockout_check)?,
             None => annotate_default_policy(txn),
         }
-        let KeyProperties { spec, usage, external, multi_region } = self.properties;
+        let external = origin == Origin::External;
         let mut key = EditableKey::new(record::Key {
             id: id.bytes().to_vec(),
             account: txn.account().to_stored(),
@@ -149,13 +153,16 @@ impl WriteOperation for CreateKey {
             usage: usage.to_proto() as i32,
             external,
             multi_region,
+            key_store: chosen.iter().map(|chosen| chosen.store.as_str()).collect(),
+            has_own_object: origin == Origin::ExternalKeyStore,
+            has_short_xks_key_id: chosen.as_ref().is_some_and(|chosen| chosen.has_short_name),
             ..Default::default()
         });
         let mut item_id = Vec::new();
         let (state, versions) = if external {
             (KeyState::PendingImport, 0)
         } else {
-            let version = self.material.get(txn, id)?;
+            let version = self.first_version(txn, id, chosen)?;
             item_id.clone_from(&version.id);
             key.push_version(version);
             (KeyState::Enabled, 1)
@@ -180,6 +187,9 @@ impl WriteOperation for CreateKey {
                 ..self.properties.metadata(domain, key.id, key.state, material)
             }
         });
+        if let Some((store, key)) = self.store.as_ref().zip(key.as_mut()) {
+            store.add_to(key);
+        }
         key.iter_mut().filter(|_| outcome.is_unsaved).for_each(show_as_creating);
         let unknown_names = self.names(domain).unknown(outcome);
         Response::CreateKey(v1::CreateKeyResponse { key_metadata: key, unknown_names })
@@ -187,10 +197,24 @@ impl WriteOperation for CreateKey {
 }
 
 impl CreateKey {
+    fn first_version(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        id: KeyId,
+        chosen: Option<ChosenObject>,
+    ) -> Result<record::BackingKey, Abort> {
+        if let Some(public_key) = chosen.as_ref().and_then(|it| it.public_key.as_ref()) {
+            return Ok(new_version(public_key, id, txn.now_ms, txn.reads.journal_mode()?));
+        }
+        let object = chosen.map(|chosen| chosen.object.to_stored());
+        Ok(record::BackingKey { object, ..self.material.get(txn, id)? })
+    }
+
     fn is_canary(&self) -> bool {
         let alias = self.alias.as_ref().map_or("", AliasName::as_str);
         self.properties.spec == KeySpec::SymmetricDefault
             && !self.properties.multi_region
+            && self.store.is_none()
             && canary::is_canary(alias, self.description.as_str())
     }
 

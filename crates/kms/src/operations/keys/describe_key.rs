@@ -6,6 +6,7 @@ use conclave_proto::v1::FindingKind;
 
 use crate::model::key_ref::AliasName;
 use crate::model::records::KeyTags;
+use crate::operations::metadata::describe_with_store;
 use crate::operations::prelude::*;
 use crate::operations::replication::find_faults;
 
@@ -35,11 +36,13 @@ impl ReadOperation for DescribeKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
         if key.account != txn.account() {
-            // Aliases, tags and pins have listings of their own, which no account can share.
-            let metadata = key.metadata(&txn.domain_of(key.account));
-            let deletion_date_ms = txn.key_deletion_ms(&key)?;
-            let key_metadata =
-                Some(v1::KeyMetadata { tags: Vec::new(), deletion_date_ms, ..metadata });
+            // Aliases, tags, pins and objects have listings of their own, which no account can share.
+            let key_metadata = Some(v1::KeyMetadata {
+                tags: Vec::new(),
+                key_store_objects: Vec::new(),
+                deletion_date_ms: txn.key_deletion_ms(&key)?,
+                ..describe_with_store(txn, &key)?
+            });
             return Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata }));
         }
         let aliases = txn.reads.aliases_of(key.id)?;
@@ -58,7 +61,8 @@ pub(crate) fn describe_own_key(
     let names = key.copies.as_ref().map_or(&none, |copies| &copies.pins);
     let pins = rules.iter().filter(|rule| rule.binds(key.id, &key.tags, names));
     let residency_rules = pins.map(|rule| rule.name.clone()).collect();
-    let mut metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
+    let mut metadata =
+        v1::KeyMetadata { aliases, residency_rules, ..describe_with_store(txn, key)? };
     metadata.deletion_date_ms = txn.key_deletion_ms(key)?;
     metadata.stored_key_count = txn.reads.unguarded_count_stored_keys(key.id);
     if metadata.aliases.iter().any(|alias| AliasName::service_in(alias).is_some()) {

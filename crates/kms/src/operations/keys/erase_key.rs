@@ -1,7 +1,7 @@
 //! EraseKey: records that a destroyed key has left all files of the cluster. Only the leader performs
 //! it, and a receipt for its audit entry is the proof. See [`crate::erasure`].
 
-use conclave_audit::erasure::{DESTROYED_MS, MEMBERS, NOTHING_OUTSIDE, OUTSIDE};
+use conclave_audit::erasure::{DESTROYED_MS, MEMBERS, NOTHING_OUTSIDE, OUTSIDE, STORE_OBJECTS};
 use conclave_crypto::Secret;
 use conclave_proto::record::{Erased, Tombstone};
 use conclave_store::RecordId;
@@ -12,6 +12,9 @@ use crate::engine::reads::erasure::ERASED;
 use crate::engine::reads::tombstone_record_id;
 use crate::engine::request::{Request, RequestKind};
 use crate::operations::prelude::*;
+
+/// The newest labels that surely fit into a parameter. The tombstone has all of them.
+const LABELS_MAX: usize = 20;
 
 #[derive(Debug)]
 struct EraseKey {
@@ -76,6 +79,12 @@ impl ReadOperation for EraseKey {
         let listed =
             if outside.is_empty() { NOTHING_OUTSIDE.to_owned() } else { outside.join(",") };
         txn.add_parameter(OUTSIDE, listed);
+        if !tombstone.objects.is_empty() {
+            let labels = tombstone.objects.iter().rev().take(LABELS_MAX);
+            let mut labels: Vec<&str> = labels.map(|object| object.label.as_str()).collect();
+            labels.extend((tombstone.objects.len() > LABELS_MAX).then_some("..."));
+            txn.add_parameter(STORE_OBJECTS, labels.join(","));
+        }
         let request_id = txn.caller.request_id.as_str().to_owned();
         tombstone.erased = Some(Erased { time_ms: txn.now_ms, request_id, outside });
         let tombstone = Secret::from_vec(tombstone.encode_to_vec());

@@ -8,6 +8,7 @@ use conclave_proto::record::{ObstacleKind, Tombstone};
 
 use crate::model::erasure::{Obstacle, describe_kind, kind_name};
 use crate::model::key_ref::KeyName;
+use crate::model::key_store::ObjectInUse;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -46,11 +47,13 @@ impl ReadOperation for GetKeyTombstone {
             epochs.current <= tombstone.domain_key
                 || epochs.older.iter().any(|epoch| *epoch <= tombstone.domain_key)
         });
+        let objects = tombstone.objects.iter().filter_map(ObjectInUse::from_stored);
         let mut response = v1::GetKeyTombstoneResponse {
             key_id: arn,
             destroyed_date_ms: tombstone.destroyed_ms,
             domain_key: tombstone.domain_key,
             domain_key_retired: !is_in_use,
+            key_store_objects: objects.map(|used| used.describe()).collect(),
             ..v1::GetKeyTombstoneResponse::default()
         };
         match tombstone.erased {

@@ -1,6 +1,7 @@
 //! GetPublicKey: returns the public key of an asymmetric key.
 
 use crate::model::key_state::check_usable;
+use crate::model::material::Material;
 use crate::operations::metadata::Algorithms;
 use crate::operations::prelude::*;
 
@@ -32,15 +33,20 @@ impl ReadOperation for GetPublicKey {
         let arn = txn.key_arn(&key);
         check_usable(key.state, &arn)?;
         key.check_created(&arn)?;
+        txn.device_of(&key)?;
         if !key.spec.is_asymmetric() {
             let feature = format!("A public key of {}", key.spec.name());
             return Err(Refusal::Unsupported { feature }.into());
         }
         let (_, current) = txn.current_version(&key)?;
-        let algorithms = Algorithms::new(key.spec, key.usage);
+        let algorithms = Algorithms::new(key.properties());
+        let public_key = match &current.material {
+            Some(Material::StorePair { spki, .. }) => spki.clone(),
+            _ => txn.key_pair(&key, current)?.spki(),
+        };
         Ok(Response::GetPublicKey(v1::GetPublicKeyResponse {
             key_id: arn,
-            public_key: txn.key_pair(&key, current)?.spki(),
+            public_key,
             customer_master_key_spec: key
                 .spec
                 .is_customer_master_key_spec()

@@ -2,8 +2,7 @@
 
 use crate::model::key_state::CREATING;
 use crate::model::key_state::next_state;
-use crate::model::material::Material;
-use crate::model::records::{EditableKey, Rotation, new_version};
+use crate::model::records::{EditableKey, Rotation};
 use crate::model::spec::VERSIONS_MAX;
 use crate::operations::prelude::*;
 use crate::operations::replication::{
@@ -96,9 +95,7 @@ fn rotate_on_demand(
             link.check_covered_by(&rule).map_err(Refusal::from)?;
         }
     }
-    let material = Material::generate(key.spec, key.usage, txn.entropy);
-    let mode = txn.reads.journal_mode()?;
-    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms, mode);
+    let next = txn.generate_version(stored)?;
     stored.start_rotation(next, Rotation::OnDemand, txn.now_ms);
     Ok(())
 }

@@ -7,9 +7,8 @@ use conclave_proto::record;
 
 use super::pins::find_binding_rules;
 use super::tasks::put_task;
-use crate::model::material::Material;
 use crate::model::period::after_days;
-use crate::model::records::{EditableKey, Rotation, new_version};
+use crate::model::records::{EditableKey, Rotation};
 use crate::model::replication::{Bug, CopyId, KeyCopy, Link, SharedState};
 use crate::operations::prelude::*;
 
@@ -163,12 +162,9 @@ fn repeat_undone_rotations(
         return Ok(());
     }
     txn.add_parameter("RotationAfterMerge", "true".to_owned());
-    let mode = txn.reads.journal_mode()?;
     while is_due(stored) {
         // Only such keys can have extra versions.
-        let material =
-            Material::generate(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, txn.entropy)?;
-        let next = new_version(&material, stored.key_id(), txn.now_ms, mode);
+        let next = txn.generate_version(stored)?;
         stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
         stored.copies_mut().confirmed.clear();
         stored.copies_mut().header.raise_serial();

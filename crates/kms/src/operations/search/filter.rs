@@ -88,7 +88,8 @@ impl KeyFilter {
         self.unused_since_ms.is_some_and(|since_ms| Some(since_ms) <= uses_unknown_until_ms)
     }
 
-    pub(super) fn matches(&self, key: &KeyOutline, last_use_ms: Option<u64>) -> bool {
+    /// `state` is that in the key's metadata.
+    pub(super) fn matches(&self, key: &KeyOutline, state: &str, last_use_ms: Option<u64>) -> bool {
         let has_tag = |wanted: &v1::TagFilter| {
             key.tags.iter().any(|(name, value)| {
                 *name == wanted.tag_key && wanted.tag_value.as_ref().is_none_or(|it| it == value)
@@ -97,7 +98,7 @@ impl KeyFilter {
         let has_part =
             |alias: &String| without_prefix(alias).to_ascii_lowercase().contains(&self.alias_part);
         let is_used_since = |since_ms: u64| last_use_ms.is_some_and(|last_ms| last_ms >= since_ms);
-        (self.states.is_empty() || self.states.contains(&key.state))
+        (self.states.is_empty() || self.states.contains(&state))
             && (key.has_expiring_material || !self.has_expiring_material)
             && self.tags.iter().all(has_tag)
             && (!self.reads_aliases() || key.aliases.iter().any(has_part))

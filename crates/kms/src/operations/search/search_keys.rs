@@ -21,6 +21,7 @@ use super::sorting::{KeyOrder, Position};
 use crate::engine::authorize::{DetailRights, KeyDetail};
 use crate::engine::catalog::{Allowance, KeyOutline};
 use crate::engine::reads::{RecordGuards, key_record_id};
+use crate::model::key_state::UNAVAILABLE;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::keys::describe_own_key;
 use crate::operations::prelude::*;
@@ -240,7 +241,14 @@ impl SearchTurn<'_, '_> {
             true => self.txn.reads.uses_unknown_until_ms(key.created_ms)?,
             false => None,
         };
-        Ok(match filter.matches(key, last_use_ms) && !filter.doubts_disuse(unknown_ms) {
+        let mut state = key.state;
+        if let Some(of_key) = key.store.as_ref().filter(|_| state == KeyState::Enabled.name()) {
+            let store = self.txn.reads.key_store(of_key.id)?;
+            if !store.is_some_and(|it| it.is_connected && it.account == self.txn.account()) {
+                state = UNAVAILABLE;
+            }
+        }
+        Ok(match filter.matches(key, state, last_use_ms) && !filter.doubts_disuse(unknown_ms) {
             true => Candidate::Match { is_described },
             false => Candidate::Mismatch,
         })

@@ -4,6 +4,7 @@ mod generate_mac;
 mod mac;
 mod sign;
 mod signature;
+mod store_pair;
 mod verify;
 mod verify_mac;
 

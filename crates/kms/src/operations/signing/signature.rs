@@ -105,13 +105,28 @@ impl SignatureParams {
         Err(Refusal::IncompatibleAlgorithm { algorithm, spec })
     }
 
-    fn input(&self) -> SigningInput<'_> {
-        match self.message_type {
+    pub(super) fn input(&self) -> SignatureInput<'_> {
+        let input = match self.message_type {
             MessageType::Raw => SigningInput::Message(self.message.bytes()),
             MessageType::Digest | MessageType::ExternalMu | MessageType::PreHash => {
                 SigningInput::Digest(self.message.bytes())
             }
-        }
+        };
+        SignatureInput { algorithm: self.algorithm, input }
+    }
+}
+
+/// What a signature covers, and its algorithm.
+#[derive(Clone, Copy)]
+pub(super) struct SignatureInput<'a> {
+    pub(super) algorithm: SigningAlgorithm,
+    pub(super) input: SigningInput<'a>,
+}
+
+impl SignatureInput<'_> {
+    pub(super) fn bytes(&self) -> &[u8] {
+        let (SigningInput::Message(bytes) | SigningInput::Digest(bytes)) = self.input;
+        bytes
     }
 
     pub(super) fn wrong_digest_length(&self) -> Refusal {
@@ -119,12 +134,12 @@ impl SignatureParams {
     }
 
     pub(super) fn sign(&self, pair: &KeyPair) -> Result<Vec<u8>, SignError> {
-        let input = self.input();
+        let input = self.input;
         match pair {
             KeyPair::RsaSign(key) => key.sign(rsa_scheme(self.algorithm), input),
             KeyPair::Ecdsa(key) => key.sign(input),
             KeyPair::Ed25519(key) => match self.algorithm {
-                SigningAlgorithm::Ed25519Sha512 => Ok(key.sign(self.message.bytes()).to_vec()),
+                SigningAlgorithm::Ed25519Sha512 => Ok(key.sign(self.bytes()).to_vec()),
                 _ => key.sign_prehashed(input).map(Into::into),
             },
             KeyPair::MlDsa(key) => key.sign(input),
@@ -137,14 +152,14 @@ impl SignatureParams {
         public: VerifyingKeyRef<'_>,
         signature: &[u8],
     ) -> Result<(), Refusal> {
-        let input = self.input();
+        let input = self.input;
         let verified = match public {
             VerifyingKeyRef::Rsa(key) => key.verify(rsa_scheme(self.algorithm), input, signature),
             VerifyingKeyRef::Ecdsa(key) => key.verify(input, signature),
             VerifyingKeyRef::Ed25519(key) => match self.algorithm {
-                SigningAlgorithm::Ed25519Sha512 => key
-                    .verify(self.message.bytes(), signature)
-                    .map_err(|_| VerifyError::BadSignature),
+                SigningAlgorithm::Ed25519Sha512 => {
+                    key.verify(self.bytes(), signature).map_err(|_| VerifyError::BadSignature)
+                }
                 _ => key.verify_prehashed(input, signature),
             },
             VerifyingKeyRef::MlDsa(key) => key.verify(input, signature),
@@ -158,7 +173,7 @@ impl SignatureParams {
 
 /// The padding and hash of an algorithm. The caller has already checked that the algorithm is for
 /// RSA.
-fn rsa_scheme(algorithm: SigningAlgorithm) -> Scheme {
+pub(super) fn rsa_scheme(algorithm: SigningAlgorithm) -> Scheme {
     use SigningAlgorithm as Alg;
     let padding = match algorithm {
         Alg::RsassaPssSha256 | Alg::RsassaPssSha384 | Alg::RsassaPssSha512 => Padding::Pss,

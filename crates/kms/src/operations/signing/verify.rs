@@ -1,7 +1,7 @@
 //! Verify: checks a signature.
 
 use super::signature::SignatureParams;
-use crate::model::material::VerifyingKeyRef;
+use crate::model::material::{Material, VerifyingKeyRef};
 use crate::operations::prelude::*;
 use crate::params::BinaryParam;
 
@@ -42,8 +42,12 @@ impl ReadOperation for Verify {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = self.params.key(txn, self.action())?;
         let (_, current) = txn.current_version(&key)?;
-        let public = txn.key_pair(&key, current)?.public().ok_or(Refusal::InvalidSignature)?;
-        self.verify(public)?;
+        if let Some(Material::StorePair { spki, .. }) = &current.material {
+            let verified = VerifyingKeyRef::with_spki(key.spec, spki, |public| self.verify(public));
+            verified.map_err(|_| Refusal::InvalidSignature)??;
+        } else {
+            self.verify(txn.key_pair(&key, current)?.public().ok_or(Refusal::InvalidSignature)?)?;
+        }
         txn.check_dry_run(self.params.dry_run)?;
         Ok(Response::Verify(self.response(txn.key_arn(&key))))
     }
@@ -51,7 +55,7 @@ impl ReadOperation for Verify {
 
 impl Verify {
     fn verify(&self, public: VerifyingKeyRef<'_>) -> Result<(), Refusal> {
-        self.params.verify(public, self.signature.bytes())
+        self.params.input().verify(public, self.signature.bytes())
     }
 
     fn response(&self, key_id: String) -> v1::VerifyResponse {

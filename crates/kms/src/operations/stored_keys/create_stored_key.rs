@@ -108,7 +108,7 @@ impl CreateStoredKey {
             is_unsaved: txn.reads.journal_mode()? == JournalMode::Require,
         };
         // The ciphertext is the only copy of the value.
-        match decrypt_value(parent, &stored) {
+        match decrypt_value(txn, parent, &stored)? {
             Some(decrypted) if decrypted.ct_eq(value.expose()) => Ok(stored),
             _ => Err(DecideError::RoundTrip.into()),
         }

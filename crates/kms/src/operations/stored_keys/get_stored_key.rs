@@ -44,7 +44,7 @@ impl ReadOperation for GetStoredKey {
         if let Some(envelope) = Envelope::parse(&stored.ciphertext) {
             txn.add_parameter(KEY_VERSION, envelope.header.version.to_string());
         }
-        let Some(value) = decrypt_value(&parent, &stored) else {
+        let Some(value) = decrypt_value(txn, &parent, &stored)? else {
             return Err(StoredKeyRefusal::Undecryptable { arn: txn.key_arn(&parent), id }.into());
         };
         txn.record_read(&stored);

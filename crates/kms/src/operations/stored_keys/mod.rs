@@ -17,4 +17,4 @@ pub(super) use get_stored_key::GetStoredKey;
 pub(super) use list_stored_keys::ListStoredKeys;
 pub(super) use update_stored_key::UpdateStoredKey;
 pub use value::CONTEXT_NAME;
-pub(super) use value::decrypt_value;
+pub(super) use value::is_readable;

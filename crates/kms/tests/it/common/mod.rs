@@ -11,14 +11,15 @@ use std::collections::BTreeMap;
 use conclave_crypto::{HpkePrivateKey, SeededEntropy};
 use conclave_kms::params::{PrincipalName, RequestId, Roles};
 use conclave_kms::{
-    Cache, Caller, DomainInfo, Plan, Refusal, Request, RequestContext, Response, decide_blocking,
-    encode_principal, replay,
+    Cache, Caller, DomainInfo, Plan, Refusal, Request, RequestContext, Response,
+    decide_with_devices, encode_principal, replay,
 };
 use conclave_proto::{Feature, audit, record, v1};
 use conclave_seal::{
     DomainInitInput, Keyring, OperatorShareText, OperatorSplit, RecoveryKind, init_domain,
 };
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write, feature_level};
+use conclave_test_devices::Devices;
 use prost::Message;
 
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
@@ -40,6 +41,7 @@ pub(crate) struct Service {
     pub(crate) keyring: Keyring,
     pub(crate) operator_shares: Vec<OperatorShareText>,
     pub(crate) cache: Cache,
+    pub(crate) devices: Devices,
     pub(crate) entropy: SeededEntropy,
     pub(crate) domain: DomainInfo,
     pub(crate) now_ms: u64,
@@ -127,6 +129,7 @@ impl Service {
             keyring: domain_init.keyring,
             operator_shares: domain_init.operator_shares,
             cache: Cache::new(),
+            devices: Devices::default(),
             entropy,
             domain: DomainInfo { name: name.to_owned(), account: ACCOUNT.to_owned() },
             now_ms: NOW_MS,
@@ -164,7 +167,9 @@ impl Service {
         caller: &Caller,
         request: &Request,
     ) -> Plan {
-        decide_blocking(&mut self.ctx(view, caller), request).unwrap()
+        let devices = self.devices.clone();
+        let ask = &mut |question| devices.answer(question);
+        decide_with_devices(&mut self.ctx(view, caller), request, ask).unwrap()
     }
 
     pub(crate) fn ctx<'a>(

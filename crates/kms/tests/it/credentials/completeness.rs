@@ -145,6 +145,8 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
         | Kind::Placement
         | Kind::ClientHold
         | Kind::Erasure
+        | Kind::KeyStore
+        | Kind::KeyStoreKey
         | Kind::Unsaved
         | Kind::IndexKey
         | Kind::AuditKey

@@ -162,7 +162,9 @@ fn an_old_tombstone_is_erased_after_the_upgrade_and_rules_out_no_copy() {
     service.now_ms += HOUR_MS;
     assert_eq!(read_tombstone(&mut service, &key).erased_by_date_ms, date_ms);
     sweep_and_erase(&mut service, &key);
-    assert_eq!(read_tombstone(&mut service, &key).outside, Outside::ALL.map(Outside::name));
+    let possible = Outside::ALL.into_iter().filter(|kind| *kind != Outside::KeyStore);
+    let possible: Vec<_> = possible.map(Outside::name).collect();
+    assert_eq!(read_tombstone(&mut service, &key).outside, possible);
 }
 
 #[test]

@@ -10,13 +10,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::SeededEntropy;
-use conclave_kms::{Caller, Refusal, Request, Response};
+use conclave_kms::key_stores::StoreQuestion;
+use conclave_kms::{Caller, Refusal, Request, Response, decide_with_devices};
 use conclave_proto::Feature;
 use conclave_seeds::{Levels, Seeds};
 use conclave_store::MemoryStore;
 use prost::Message;
 
 use super::completeness::Inventory;
+use super::key_stores::{configure_stores, open_store};
 use super::moves::{Mover, Naming, RevealedIds, below};
 use super::*;
 use crate::authorization::identity::token;
@@ -25,7 +27,7 @@ use crate::common::{CallResult, caller};
 
 /// The short form has each pair of accounts with each way of naming.
 const HISTORIES: u64 = 8;
-const STEPS: u64 = 200;
+const STEPS: u64 = 230;
 const WEEK_MS: u64 = 7 * 86_400_000;
 const PAIRS: [[Team; 2]; 2] = [[PAY, SHOP], [FIRST, PAY]];
 
@@ -49,8 +51,11 @@ fn no_request_of_one_account_changes_a_response_in_another() {
     }
     // Requests that all fail for trivial reasons would prove nothing.
     let succeeded = &searches[&Feature::LEVEL_MAX].succeeded;
-    assert!(succeeded.len() >= 35, "{succeeded:?}");
-    for wanted in ["AddTrust", "Approve", "RequestTrustPlan", "in a session"] {
+    assert!(succeeded.len() >= 40, "{succeeded:?}");
+    let of_stores = ["DisconnectCustomKeyStore", "UpdateCustomKeyStore", "with a device"];
+    for wanted in
+        ["AddTrust", "Approve", "RequestTrustPlan", "in a session"].iter().chain(&of_stores)
+    {
         assert!(succeeded.contains(wanted), "{wanted}");
     }
 }
@@ -79,6 +84,7 @@ struct History {
     known: RevealedIds,
     /// Determines the request id and the randomness of the next decision.
     number: u64,
+    teams: [Team; 2],
 }
 
 impl Search {
@@ -89,6 +95,7 @@ impl Search {
         } else {
             service.put_issuer("k8s", &[1]);
         }
+        configure_stores(&service.devices);
         Self {
             start: service.store.clone(),
             start_ms: service.now_ms,
@@ -109,6 +116,7 @@ impl Search {
             made: teams.map(|team| self.list(&self.start.clone(), team, &Inventory::new())),
             known: RevealedIds::default(),
             number: seed << 16,
+            teams,
         };
         for at in (0..2).filter(|at| namings[*at].in_roles) {
             let statements = [allow_resource(&teams[1 - at].kms_arn("*"))];
@@ -122,6 +130,12 @@ impl Search {
             )?
             .reply
             .unwrap();
+        }
+        // Chance alone would rarely connect a store before the keys reach their limit.
+        for at in (0..2).filter(|at| (seed >> (3 + at)) & 1 == 0) {
+            for request in open_store(&teams[at].store()) {
+                self.compare(history, at, &caller(&teams[at].name("max"), "-"), &request.unwrap())?;
+            }
         }
         let mut sessions = [None, None];
         for step in 0..STEPS {
@@ -192,13 +206,14 @@ impl Search {
         request: &Request,
     ) -> Result<CallResult, String> {
         history.number += 1;
+        let request_id = caller("-", &format!("step-{}", history.number)).request_id;
+        let sender = &Caller { request_id, ..sender.clone() };
+        self.answer_questions(history, at, sender, request)?;
         let [with_other, without_other] =
             [&mut history.common, &mut history.alone[at]].map(|store| {
                 self.service.entropy = SeededEntropy::from_number(history.number);
-                let request_id = caller("-", &format!("step-{}", history.number)).request_id;
                 std::mem::swap(&mut self.service.store, store);
-                let result =
-                    self.service.call_as(&Caller { request_id, ..sender.clone() }, request);
+                let result = self.service.call_as(sender, request);
                 std::mem::swap(&mut self.service.store, store);
                 CallResult { reply: result.reply.map(without_log_positions), ..result }
             });
@@ -213,6 +228,39 @@ impl Search {
             completeness::update(&mut history.made[at], request.action(), &with_other.entry);
         }
         Ok(with_other)
+    }
+
+    /// Lets the request collect its salt and its answers, so that both decisions draw the same
+    /// randomness. Fails if the device gets a question about the other account's objects.
+    fn answer_questions(
+        &mut self,
+        history: &History,
+        at: usize,
+        sender: &Caller,
+        request: &Request,
+    ) -> Result<(), String> {
+        let devices = self.service.devices.clone();
+        let mut labels = Vec::new();
+        let mut ask = |question: StoreQuestion| {
+            match &question {
+                StoreQuestion::Use(it) => {
+                    labels.push((it.call.object.label.clone(), "with a device"))
+                }
+                StoreQuestion::Survey(it) => labels.push((it.label.clone(), "with a survey")),
+                StoreQuestion::Pin(_) => {}
+            }
+            devices.answer(question);
+        };
+        self.service.entropy = SeededEntropy::from_number(!history.number);
+        decide_with_devices(&mut self.service.ctx(&history.common, sender), request, &mut ask)
+            .unwrap();
+        for (label, event) in labels {
+            if label.store().as_str() != history.teams[at].store() {
+                return Err(format!("{} reaches {label}: {request:?}", sender.principal));
+            }
+            self.succeeded.insert(event);
+        }
+        Ok(())
     }
 
     fn list(&mut self, store: &MemoryStore, team: Team, expected: &Inventory) -> Inventory {

@@ -3,6 +3,7 @@
 mod actions;
 mod completeness;
 mod histories;
+mod key_stores;
 mod moves;
 
 use conclave_proto::v1;

@@ -89,9 +89,10 @@ impl Mover<'_> {
     }
 
     pub(super) fn request(&mut self) -> Result<Request, Refusal> {
-        match self.below(13) {
+        match self.below(15) {
             0..3 => self.about_keys(),
-            11.. => self.about_trusts(),
+            11..13 => self.about_trusts(),
+            13.. => self.about_key_stores(),
             3..5 => self.about_data(),
             5..7 => self.about_names_and_grants(),
             7..9 => self.about_people(),
@@ -307,7 +308,7 @@ impl Mover<'_> {
         }
     }
 
-    fn key_policy(&mut self) -> String {
+    pub(super) fn key_policy(&mut self) -> String {
         let further = match self.below(5) {
             0 => allow_principal("*"),
             1 => json!({
@@ -328,15 +329,15 @@ impl Mover<'_> {
         }]
     }
 
-    fn either(&mut self) -> Team {
+    pub(super) fn either(&mut self) -> Team {
         self.pick(&[self.own, self.own, self.other])
     }
 
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         below(self.random, bound)
     }
 
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len())]
     }
 

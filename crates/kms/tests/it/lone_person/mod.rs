@@ -70,7 +70,7 @@ const ONLY_AUTHORIZED: [Action; 7] = [
     // A replica needs an answer from a linked domain.
     Action::ReplicateKey,
     Action::UpdatePrimaryRegion,
-    // Conclave has no custom key stores.
+    // The nodes of this domain have no key store, whose calls give nobody a right.
     Action::CreateCustomKeyStore,
     Action::ConnectCustomKeyStore,
     Action::DisconnectCustomKeyStore,

@@ -8,6 +8,7 @@ use conclave_kms::access::Settings;
 use conclave_proto::{Feature, v1};
 use conclave_seeds::Seeds;
 use conclave_store::{Kind, MemoryStore, View};
+use conclave_test_devices::PIN;
 use serde_json::json;
 
 use super::sequence::pick;
@@ -15,6 +16,7 @@ use crate::account_admin::{TEAM, add_empty_account, resume, suspend};
 use crate::certificates::set_roles;
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::{ACCOUNT, Service, create_alias, pairs, tags};
+use crate::key_stores::{add_store, connect, disconnect, update_store};
 
 const SEQUENCES: u64 = 6;
 const STEPS: usize = 120;
@@ -151,6 +153,7 @@ impl Search {
         between: impl FnOnce(&mut Self),
     ) -> bool {
         let mut search = Self::new(Feature::LEVEL_MAX);
+        search.service = add_store(search.service);
         search.service.must(BOSS, create_alias("alias/a", &search.key));
         let (caller, request) = (search.service.caller(requester), request(&search.key));
         let id = approval_id(search.service.call_as(&caller, &request));
@@ -165,6 +168,14 @@ impl Search {
         assert_eq!(result.entry.reason.contains("earlier approvals have ended"), !is_allowed);
         is_allowed
     }
+}
+
+#[test]
+fn a_disconnection_or_a_new_pin_ends_the_approvals_to_connect_a_store() {
+    let request = |_: &str| connect("main").try_into().unwrap();
+    assert!(Search::outlasts("use", request, |_| {}));
+    assert!(!Search::outlasts("use", request, |it| it.service.must(BOSS, disconnect("main"))));
+    assert!(!Search::outlasts("use", request, |it| it.service.must(BOSS, update_store(PIN, ""))));
 }
 
 #[test]
@@ -268,7 +279,10 @@ impl Search {
         let key = service.key("");
         add_empty_account(&mut service, "team", TEAM);
         let mut giving = CASES.map(|case| (case.give)(&key).action().policy_name()).to_vec();
-        giving.extend(["kms:UntagResource", "kms:DeleteAlias"].map(str::to_owned));
+        giving.extend(
+            ["kms:UntagResource", "kms:DeleteAlias", "kms:ConnectCustomKeyStore"]
+                .map(str::to_owned),
+        );
         let guarded = json!({ "Statement": {
             "Effect": "Deny", "Action": giving, "Resource": "*",
             "Condition": { "NumericLessThan": { "conclave:Approvals": 1 } },

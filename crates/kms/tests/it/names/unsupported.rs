@@ -1,13 +1,13 @@
-//! Unsupported features: replicas below the feature level of links, and custom key stores.
+//! Replicas without a link, and key stores that do not exist.
 
 use conclave_proto::v1;
 
 use super::{NO_KEY, arn, refused};
 use crate::common::{Service, created, tags};
 
-/// Without links, a domain stands alone. A domain is always the only key store.
+/// Without links, a domain stands alone.
 #[test]
-fn replicas_and_custom_key_stores_are_refused() {
+fn replicas_without_a_link_and_unknown_key_stores_are_refused() {
     let mut service = Service::new();
     let single = service.key("");
     let request = v1::CreateKeyRequest { multi_region: true, ..Default::default() };
@@ -33,11 +33,6 @@ fn replicas_and_custom_key_stores_are_refused() {
                    `conclave link add --help`";
     let no_replica =
         format!("NotFoundException: {} has no replica in us", arn(&format!("key/{multi}")));
-    let not_offered = |what: &str| {
-        format!(
-            "UnsupportedOperationException: {what} is not supported, see docs/aws-compatibility.md"
-        )
-    };
     for (result, expected) in [
         (refused(&mut service, replicate(NO_KEY, "us")), no_key.clone()),
         (refused(&mut service, replicate(&single, "us")), not_primary.clone()),
@@ -45,13 +40,6 @@ fn replicas_and_custom_key_stores_are_refused() {
         (refused(&mut service, move_to(NO_KEY, "us")), no_key),
         (refused(&mut service, move_to(&single, "us")), not_primary),
         (refused(&mut service, move_to(&multi, "us")), no_replica),
-        (
-            refused(
-                &mut service,
-                v1::CreateCustomKeyStoreRequest { custom_key_store_name: "store".to_owned() },
-            ),
-            not_offered("A custom key store"),
-        ),
     ] {
         assert_eq!(result, expected);
     }
@@ -82,7 +70,7 @@ fn replicas_and_custom_key_stores_are_refused() {
     assert!(refused(&mut service, marker).starts_with("InvalidMarkerException: "));
     let unknown = |given: &str| {
         format!(
-            "CustomKeyStoreNotFoundException: Custom key store '{given}' does not exist: custom key stores are not supported"
+            "CustomKeyStoreNotFoundException: Custom key store '{given}' does not exist; `conclave hsm connect NAME` creates a store that is in the nodes' configuration"
         )
     };
     let by_id = v1::DescribeCustomKeyStoresRequest {
@@ -97,7 +85,8 @@ fn replicas_and_custom_key_stores_are_refused() {
     assert_eq!(refused(&mut service, by_name), unknown(&name));
     macro_rules! unknown {
         ($($message:ident),*) => {$(
-            let request = v1::$message { custom_key_store_id: id.clone() };
+            let mut request = v1::$message::default();
+            request.custom_key_store_id.clone_from(&id);
             assert_eq!(refused(&mut service, request), unknown(&id));
         )*};
     }

@@ -106,7 +106,9 @@ impl Race<'_> {
                 match decide(&mut ctx, &attempt.request).unwrap() {
                     Decision::Plan(plan) => Step::Commit(Box::new(plan)),
                     Decision::AskLink(question) => Step::Ask(question),
-                    Decision::Compute(_) | Decision::Continue => panic!("no such request is slow"),
+                    Decision::Compute(_) | Decision::AskStore(_) | Decision::Continue => {
+                        panic!("no such request is slow")
+                    }
                 }
             }
             Step::Ask(question) => {

@@ -201,6 +201,7 @@ impl World {
                 Decision::Compute(computation) => computation.run(),
                 Decision::AskLink(question) => self.answer(at, *question),
                 Decision::Continue => {}
+                Decision::AskStore(question) => question.fail("no device"),
             }
         };
         self.pass_time(10);

@@ -1,4 +1,5 @@
 //! `[seal.kms]` and `[seal.previous_kms]`: a key in another KMS, and the credentials for the key.
+//! A key store in another KMS has the same settings.
 
 use std::path::PathBuf;
 
@@ -22,7 +23,7 @@ pub(crate) type TrustedPath<'a> = &'a dyn Fn(&'static str, PathBuf) -> Result<Pa
 /// A section before validation.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "provider", rename_all = "lowercase", deny_unknown_fields)]
-pub(super) enum RawKms {
+pub(in crate::config) enum RawKms {
     Conclave {
         key_arn: String,
         endpoints: Vec<String>,
@@ -43,7 +44,7 @@ pub(super) enum RawKms {
 #[derive(Debug, Deserialize)]
 #[serde(tag = "source", rename_all = "kebab-case", deny_unknown_fields)]
 #[serde(expecting = "a table such as { source = \"environment\" }")]
-pub(super) enum RawCredentials {
+pub(in crate::config) enum RawCredentials {
     File { path: PathBuf, profile: Option<String> },
     // With braces, serde refuses unknown keys.
     Environment {},
@@ -53,13 +54,14 @@ pub(super) enum RawCredentials {
 }
 
 /// The section that is being checked.
-pub(super) struct KmsSection<'a> {
-    pub(super) name: &'static str,
-    pub(super) trusted: TrustedPath<'a>,
+pub(in crate::config) struct KmsSection<'a> {
+    pub(in crate::config) name: &'a str,
+    /// Resolves the path of a file, or refuses it.
+    pub(in crate::config) resolve: &'a dyn Fn(PathBuf) -> Result<PathBuf, ConfigError>,
 }
 
 impl KmsSection<'_> {
-    pub(super) fn check(&self, raw: RawKms) -> Result<KmsSettings, ConfigError> {
+    pub(in crate::config) fn check(&self, raw: RawKms) -> Result<KmsSettings, ConfigError> {
         let (RawKms::Conclave { key_arn, .. } | RawKms::Aws { key_arn, .. }) = &raw;
         let expected = "takes the ARN of a key, arn:aws:kms:REGION:ACCOUNT:key/ID, and no alias";
         let arn = key_arn.parse().map_err(|_| self.refuse("key_arn", key_arn, expected))?;
@@ -84,14 +86,12 @@ impl KmsSection<'_> {
         domain: &str,
         tls: TlsFiles,
     ) -> Result<ConclaveSettings, ConfigError> {
-        let expected =
-            "takes 1 to 32 API addresses of the sealing domain, each as https://HOST:PORT";
+        let expected = "takes 1 to 32 API addresses of the other domain, each as https://HOST:PORT";
         let parsed: Option<Vec<_>> = endpoints.iter().map(|text| text.parse().ok()).collect();
         let endpoints = parsed.filter(|all| (1..=ENDPOINTS_MAX).contains(&all.len()));
         let endpoints =
             endpoints.ok_or_else(|| self.refuse("endpoints", "(not shown)", expected))?;
-        let expected =
-            "takes the id of the sealing domain: 32 hexadecimal digits, from its operators";
+        let expected = "takes the id of the sealing domain, or of the store's domain: 32 hexadecimal digits, from its operators";
         let domain = domain.parse().map_err(|_| self.refuse("domain_id", domain, expected))?;
         Ok(ConclaveSettings { endpoints, domain, tls })
     }
@@ -152,7 +152,7 @@ impl KmsSection<'_> {
     }
 
     fn path(&self, path: PathBuf) -> Result<PathBuf, ConfigError> {
-        (self.trusted)(self.name, path)
+        (self.resolve)(path)
     }
 
     fn refuse(&self, setting: &str, value: &str, expected: &'static str) -> ConfigError {

@@ -10,11 +10,11 @@
 
 mod credential;
 mod file;
-mod kms;
+pub(super) mod kms;
 
 use std::path::{Path, PathBuf};
 
-use conclave_hsm::{IvSource, PinSource, Settings, TokenSelector};
+use conclave_hsm::{IvSource, PinSource, Settings};
 use conclave_remote_kms::KmsSettings;
 use conclave_seal::{SealId, SealKind};
 use serde::Deserialize;
@@ -24,9 +24,9 @@ pub(crate) use self::file::KeySource;
 use self::file::RawFile;
 use self::kms::{KmsSection, RawKms, TrustedPath};
 use crate::config::error::{ConfigError, Warnings};
+use crate::config::token::{RawToken, exactly_one};
 
-/// Longest token label, serial number and variable name, bytes. PKCS#11 has room for 32 and 16;
-/// the rest is for modules that are not so strict.
+/// Longest name of a variable, bytes.
 const NAME_LEN_MAX: usize = 64;
 
 /// `[seal]` before validation.
@@ -94,7 +94,8 @@ impl Seal {
     ) -> Result<Self, ConfigError> {
         let pkcs11 = raw.pkcs11.map(|raw| check_pkcs11(raw, base_dir)).transpose()?;
         let check_kms = |name, raw: Option<RawKms>| {
-            raw.map(|raw| KmsSection { name, trusted }.check(raw)).transpose()
+            raw.map(|raw| KmsSection { name, resolve: &|path| trusted(name, path) }.check(raw))
+                .transpose()
         };
         let kms = check_kms("seal.kms", raw.kms)?;
         let previous_kms = check_kms("seal.previous_kms", raw.previous_kms)?;
@@ -154,31 +155,9 @@ impl Seal {
 }
 
 fn check_pkcs11(raw: RawPkcs11, base_dir: &Path) -> Result<Settings, ConfigError> {
-    if !raw.module.is_absolute() {
-        // The dynamic loader would resolve a relative path through its own search path.
-        return Err(ConfigError::Value {
-            key: "seal.pkcs11.module",
-            value: raw.module.display().to_string(),
-            expected: "takes the absolute path of the vendor's PKCS#11 library, such as /usr/lib/softhsm/libsofthsm2.so",
-        });
-    }
-    let label = raw
-        .token_label
-        .map(|text| check_token_name("seal.pkcs11.token_label", text))
-        .transpose()?;
-    let serial = raw
-        .token_serial
-        .map(|text| check_token_name("seal.pkcs11.token_serial", text))
-        .transpose()?;
-    let token = exactly_one(
-        "seal.pkcs11",
-        "needs exactly one of token_label, token_serial and slot",
-        [
-            label.map(TokenSelector::Label),
-            serial.map(TokenSelector::Serial),
-            raw.slot.map(TokenSelector::Slot),
-        ],
-    )?;
+    let RawPkcs11 { module, token_label, token_serial, slot, .. } = raw;
+    let (module, token) =
+        RawToken { module, token_label, token_serial, slot }.check("seal.pkcs11")?;
     let env = raw.pin_env.map(check_variable_name).transpose()?;
     let credential = raw.pin_credential.map(check_credential_name).transpose()?;
     let pin = exactly_one(
@@ -194,33 +173,7 @@ fn check_pkcs11(raw: RawPkcs11, base_dir: &Path) -> Result<Settings, ConfigError
         None | Some(RawIv::Node) => IvSource::Node,
         Some(RawIv::Token) => IvSource::Token,
     };
-    Ok(Settings { module: raw.module, token, pin, iv })
-}
-
-/// Returns the only configured choice.
-fn exactly_one<T>(
-    key: &'static str,
-    expected: &'static str,
-    choices: [Option<T>; 3],
-) -> Result<T, ConfigError> {
-    let mut given: Vec<T> = choices.into_iter().flatten().collect();
-    match (given.pop(), given.len()) {
-        (Some(only), 0) => Ok(only),
-        (None, _) => Err(ConfigError::Value { key, value: "none of them".to_owned(), expected }),
-        (Some(_), others) => {
-            Err(ConfigError::Value { key, value: format!("{} of them", others + 1), expected })
-        }
-    }
-}
-
-fn check_token_name(key: &'static str, text: String) -> Result<String, ConfigError> {
-    let fits = (1..=NAME_LEN_MAX).contains(&text.len()) && !text.chars().any(char::is_control);
-    // PKCS#11 pads labels and serial numbers with blanks, so trailing blanks are meaningless.
-    if fits && text.trim_end() == text {
-        return Ok(text);
-    }
-    let expected = "takes 1 to 64 bytes of text without blanks at its end, as `pkcs11-tool --list-token-slots` shows it";
-    Err(ConfigError::Value { key, value: text, expected })
+    Ok(Settings { module, token, pin, iv })
 }
 
 fn check_variable_name(text: String) -> Result<String, ConfigError> {
@@ -250,6 +203,8 @@ fn check_credential_name(text: String) -> Result<String, ConfigError> {
 
 #[cfg(test)]
 mod tests {
+    use conclave_hsm::TokenSelector;
+
     use super::*;
 
     fn parse(text: &str) -> Result<Seal, String> {

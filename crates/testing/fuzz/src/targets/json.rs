@@ -85,11 +85,11 @@ requests! {
     DeleteImportedKeyMaterialRequest r#"{"KeyId": "0c0ffee0-1234-4234-9234-123456789012"}"#
     ReplicateKeyRequest r#"{"KeyId": "0c0ffee0-1234-4234-9234-123456789012", "ReplicaRegion": "us", "Description": "a replica"}"#
     UpdatePrimaryRegionRequest r#"{"KeyId": "0c0ffee0-1234-4234-9234-123456789012", "PrimaryRegion": "us"}"#
-    CreateCustomKeyStoreRequest r#"{"CustomKeyStoreName": "a-store"}"#
+    CreateCustomKeyStoreRequest r#"{"CustomKeyStoreName": "a-store", "KeyStorePassword": "1234567"}"#
     DescribeCustomKeyStoresRequest r#"{"Limit": 10}"#
     ConnectCustomKeyStoreRequest r#"{"CustomKeyStoreId": "cks-1234567890abcdef0"}"#
     DisconnectCustomKeyStoreRequest r#"{"CustomKeyStoreId": "cks-1234567890abcdef0"}"#
-    UpdateCustomKeyStoreRequest r#"{"CustomKeyStoreId": "cks-1234567890abcdef0"}"#
+    UpdateCustomKeyStoreRequest r#"{"CustomKeyStoreId": "cks-1234567890abcdef0", "HsmKey": "next"}"#
     DeleteCustomKeyStoreRequest r#"{"CustomKeyStoreId": "cks-1234567890abcdef0"}"#
     EncryptRequest r#"{"KeyId": "alias/demo", "Plaintext": "AQID", "EncryptionContext": {"purpose": "test", "tenant": "a"},
         "EncryptionAlgorithm": "SYMMETRIC_DEFAULT", "DryRun": true}"#

@@ -274,6 +274,7 @@ fn commit(
             }
             Decision::Compute(computation) => computation.run(),
             Decision::AskLink(question) => question.answer(Ok(CheckKeyResponse::default())),
+            Decision::AskStore(question) => question.fail("no device"),
             Decision::Continue => {}
         }
     }

@@ -9,6 +9,7 @@ mod domain_proof;
 mod export;
 mod format_1;
 mod json;
+mod key_store;
 mod link;
 mod policy;
 mod raft;
@@ -74,6 +75,8 @@ pub const TARGETS: &[Target] = &[
     share::OPERATOR_SHARE,
     share::RESUME_STATEMENT,
     share::CIPHERTEXT,
+    key_store::STORE_CIPHERTEXT,
+    key_store::STORE_FRAME,
     share::ENROLMENT_TOKEN,
     share::SEAL_KEY,
     residency::RESIDENCY_CHANGE,

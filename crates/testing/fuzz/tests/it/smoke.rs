@@ -106,6 +106,8 @@ each![
     operator_share,
     resume_statement,
     ciphertext,
+    store_ciphertext,
+    store_frame,
     enrolment_token,
     seal_key,
     residency_change,

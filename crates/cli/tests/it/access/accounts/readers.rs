@@ -26,7 +26,8 @@ const READS: &str = "\
 /// The last words of the commands that change something, use a key, or work on files alone.
 const OTHER_VERBS: &str = "\
     abort activate add add-operator admit-clients agent apply approve archive attach-policy begin \
-    bench bundle cancel-deletion change-seal completions configure console create data-key \
+    bench bundle cancel-deletion change-seal completions configure connect console create \
+    create-key data-key disconnect \
     deactivate deal decrypt delete delete-material destroy detach-policy dev disable distrust drain \
     enable encrypt end end-sessions enrol enroll exclude export finalize finish gaps import \
     import-keys import-transit init inspect install issue leader login lost-changes mac mark migrate \

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::followed_issuer::follows_new_key;
+use super::key_stores::checks_store;
 use super::probes::*;
 use super::remedies::*;
 use crate::disasters::row::{Phase, Probe, Row, probe, require};
@@ -65,6 +66,7 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
             &["issuers", "keys of issuer {name}"],
             Row::new("following the keys of an issuer", ALWAYS, follows_new_key),
         ),
+        job(&["key stores"], Row::new("checks of the key stores", ALWAYS, |_| probe(checks_store))),
         job(&["scheduler"], Row::new("the scheduler", ALWAYS, gets_destroyed).at(Phase::Later)),
         job(
             &["erasure", "sweep"],

@@ -5,6 +5,7 @@ mod base32;
 mod credentials;
 mod followed_issuer;
 mod jobs;
+mod key_stores;
 #[path = "../../../../../kms/tests/it/credentials/kinds.rs"]
 mod kinds;
 mod late_changes;

@@ -7,6 +7,7 @@ use conclave_proto::v1::kms_client::KmsClient;
 use conclave_store::Kind;
 use serde_json::{Value, json};
 
+use super::key_stores::{change_default_secret, count_keys};
 use super::probes::*;
 use super::remedies::*;
 use crate::disasters::row::{ENDS, Phase, Probe, Row, probe, require};
@@ -210,6 +211,12 @@ pub(super) fn row(kind: Kind) -> Row {
                 is_refused("auditor".to_owned(), &format!("approval approve {id} --yes"), "is open")
             })
         }
+        Kind::KeyStore => Row::new(
+            "key stores, with their PINs and all their secrets, on the same or a cloned token",
+            after_theft(CHANGE_PIN),
+            change_default_secret,
+        ),
+        Kind::KeyStoreKey => Row::new("the number of keys in a key store", ALWAYS, count_keys),
         Kind::Services => Row::new("services with a managed key", ALWAYS, |site| {
             site.run("service register s3 --principal key-user");
             site.write("plain", "hello");

@@ -48,6 +48,10 @@ pub(super) const REPLACE_KEYS: Fate = SURVIVES.named(
     "Replace each key",
     "[replace the keys](../guides/stolen-node.md#4-replace-the-applications-keys)",
 );
+pub(super) const CHANGE_PIN: Fate = SURVIVES.named(
+    "Change the PIN in the HSM",
+    "[change the PIN](../guides/stolen-node.md#keys-in-a-key-store)",
+);
 pub(super) const ADD_LINK: Fate =
     ENDS.named("`conclave link add`", "[link again](../guides/lose-a-domain.md#after-a-restore)");
 pub(super) const ENABLE_CA: Fate = ENDS.named(

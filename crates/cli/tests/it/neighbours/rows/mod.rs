@@ -5,6 +5,7 @@ pub mod audit_targets;
 pub mod cache_directory;
 pub mod credential_files;
 pub mod issuer;
+pub mod key_stores;
 pub mod linked_domain;
 pub mod name_server;
 pub mod repository;

@@ -14,8 +14,8 @@ pub const CREDENTIALS_FILE: &str = "aws-credentials";
 pub const KMS_FAILED: Symptom = on_each_node("kms-failed", "KMS");
 const HSM_FAILED: Symptom = on_each_node("hsm-failed", "HSM");
 const KEY_FILE_FAILED: Symptom = on_each_node("key-file-failed", "key file");
-const CKR_DEVICE_ERROR: u64 = 0x30;
-const CKR_DEVICE_MEMORY: u64 = 0x31;
+pub const CKR_DEVICE_ERROR: u64 = 0x30;
+pub const CKR_DEVICE_MEMORY: u64 = 0x31;
 
 pub const HSM: Row = Row {
     name: "HSM",
@@ -156,13 +156,7 @@ impl Fixture for SealingKms {
     }
 
     fn inject(&mut self, failure: Failure) {
-        let response = |status, body| Outage::Response { status, body };
-        self.kms.set_outage(Some(match failure {
-            Failure::Hangs => Outage::Silence,
-            Failure::Fails => response("500 Error", r#"{"__type":"KMSInternalException"}"#),
-            Failure::Full => response("400 Bad Request", r#"{"__type":"ThrottlingException"}"#),
-            Failure::Empty => response("200 OK", "{}"),
-        }));
+        self.kms.set_outage(Some(kms_outage(failure)));
         self.kms.take_requests();
     }
 
@@ -180,6 +174,16 @@ impl Fixture for SealingKms {
 
     fn wait_caught_up(&mut self, _: Failure, _: &[&str]) {
         wait_for_unattended_restart(&self.cluster);
+    }
+}
+
+pub fn kms_outage(failure: Failure) -> Outage {
+    let response = |status, body| Outage::Response { status, body };
+    match failure {
+        Failure::Hangs => Outage::Silence,
+        Failure::Fails => response("500 Error", r#"{"__type":"KMSInternalException"}"#),
+        Failure::Full => response("400 Bad Request", r#"{"__type":"ThrottlingException"}"#),
+        Failure::Empty => response("200 OK", "{}"),
     }
 }
 

@@ -162,3 +162,44 @@ fn a_tpm_passes_the_check_until_power_losses_lock_it() {
     tpm.clear_lockout();
     assert!(tpm.labels().is_empty());
 }
+
+#[test]
+fn the_check_of_a_store_finds_what_create_key_has_made_and_changes_nothing() {
+    if !softhsm::ready() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = SoftHsm::create(dir.path());
+    tokens.add_token("prod", PIN);
+    let control = Control::new(&dir.path().join("faults"));
+    let section = format!("[key_stores.main]\nmodule = {:?}\ntoken_label = 'prod'", module_path());
+    std::fs::write(dir.path().join("node.toml"), section).unwrap();
+    std::fs::write(dir.path().join("secret"), "07".repeat(32) + "\n").unwrap();
+    let run = |line: &str, code| {
+        let mut command = conclave();
+        command.args(["--output", "json", "hsm"]).args(line.split(' '));
+        command.args(["--config", "node.toml", "--pin-env", "PIN"]).current_dir(dir.path());
+        command.env("SOFTHSM2_CONF", tokens.configuration()).env(CONTROL_VARIABLE, control.path());
+        finish(command.env("PIN", PIN), code)
+    };
+    assert!(run("check --store main", 1).1.contains("create-key --label main.default"));
+    let (pair, _) = run("create-key --label main.ca --spec ECC_NIST_P384", 0);
+    let (secret, _) = run("create-key --label main.default --in secret", 0);
+    let key = conclave_crypto::Key::from_slice(&[7; 32]).unwrap();
+    let fingerprint = conclave_crypto::hmac_sha256(&key, &[b"conclave/hsm-fingerprint/v1"]);
+    assert_eq!(secret["fingerprint"], hex::encode(fingerprint));
+    assert!(run("create-key --label main.default", 1).1.contains("already has an object"));
+
+    let changes = control.changing_calls();
+    let (checked, _) = run("check --store main", 0);
+    for (index, created) in [pair, secret].iter().enumerate() {
+        for field in ["label", "spec", "fingerprint", "weaknesses"] {
+            assert_eq!(checked["objects"][index][field], created[field]);
+        }
+    }
+    assert_eq!(checked["objects"][0]["spec"], "ECC_NIST_P384");
+    assert_eq!(control.changing_calls(), changes);
+
+    control.set(&Faults { crash: true, ..Faults::on("C_Sign") });
+    assert!(run("check --store main", 1).1.contains("has ended"));
+}

@@ -99,6 +99,12 @@ fn respond(head: &str, body: &str) -> String {
         _ if head.contains("TrentService.Encrypt") => {
             json!({ "CiphertextBlob": json["Plaintext"] }).to_string()
         }
+        _ if head.contains("TrentService.GenerateMac") => {
+            let mac = conclave_crypto::sha256(&[json["Message"].to_string().as_bytes()]);
+            let mac = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, mac);
+            json!({ "KeyId": json["KeyId"], "Mac": mac, "MacAlgorithm": "HMAC_SHA_256" })
+                .to_string()
+        }
         _ if head.contains("TrentService.Decrypt") => {
             json!({ "Plaintext": json["CiphertextBlob"] }).to_string()
         }

@@ -165,7 +165,9 @@ impl Domain {
         let plan = match self.with_context(|ctx| decide(ctx, request)).unwrap() {
             Decision::Plan(plan) => plan,
             Decision::AskLink(question) => return Err(question),
-            Decision::Compute(_) | Decision::Continue => panic!("no such request is slow"),
+            Decision::Compute(_) | Decision::AskStore(_) | Decision::Continue => {
+                panic!("no such request is slow")
+            }
         };
         let entry = self.fixed.0.decrypt_entry(&plan.body.audit).unwrap().entry;
         let guarded = plan.body.guards.keys().copied().collect();
