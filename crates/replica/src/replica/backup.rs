@@ -42,6 +42,15 @@ impl Replica {
         index: u64,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<SnapshotFile, Unavailable>> {
+        self.core.applied.pace.hurry();
+        self.wait_for_snapshot(index, deadline)
+    }
+
+    pub(super) fn wait_for_snapshot(
+        &self,
+        index: u64,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<SnapshotFile, Unavailable>> {
         async move {
             self.wait_applied(index, deadline).await?;
             while self.core.snapshots.index() < Some(index) {

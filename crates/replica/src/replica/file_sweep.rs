@@ -40,6 +40,7 @@ impl Replica {
         async move {
             let core = &self.core;
             let mut unfinished = core.sweep_lock.lock().await;
+            let _slow = core.applied.pace.slow_down();
             // Otherwise each attempt that fails would leave a further segment.
             if let Some(fresh) = *unfinished {
                 self.replace_log_before(fresh).await?;
@@ -71,7 +72,8 @@ impl Replica {
 
     /// Replaces the older segments by a snapshot.
     async fn replace_log_before(&self, fresh: FreshSegment) -> Result<(), SweepError> {
-        let snapshot = self.snapshot_from(fresh.last_index, Instant::now() + STEP_TIMEOUT).await;
+        let snapshot =
+            self.wait_for_snapshot(fresh.last_index, Instant::now() + STEP_TIMEOUT).await;
         drop(snapshot.map_err(|_| SweepError::Timeout("a new snapshot"))?);
         let _ = timeout(FOLLOWER_WAIT_MAX, self.wait_for_followers(fresh.last_index)).await;
         Ok(within("the removal of old Raft log segments", self.remove_segments(fresh)).await??)

@@ -15,7 +15,7 @@ use crate::codec;
 use crate::counters::Counters;
 use crate::disk::{OnFile, open_file};
 use crate::readiness::ReadinessTracker;
-use crate::state_machine::{AppliedState, FrozenState};
+use crate::state_machine::{AppliedState, FrozenState, PacedTask};
 use crate::types::{SnapshotMeta, Types};
 
 /// The pause between two attempts on a full disk.
@@ -75,7 +75,7 @@ impl SnapshotStore {
     ) -> Result<Snapshot, SnapshotError> {
         let mut writer = SnapshotWriter::create(temp_path)?;
         let frozen = applied.freeze();
-        let meta = write_items(&frozen, &mut writer)?;
+        let meta = write_items(&frozen, &mut writer, applied.pace.begin_task())?;
         let start = frozen.audit_start().map_err(|error| SnapshotError::Blob(Box::new(error)))?;
         drop(frozen);
         // The snapshot lets openraft purge the log entries from which a replay would restore the
@@ -103,6 +103,7 @@ impl SnapshotStore {
 fn write_items(
     frozen: &FrozenState<'_>,
     writer: &mut SnapshotWriter,
+    mut task: PacedTask<'_>,
 ) -> Result<SnapshotMeta, SnapshotError> {
     let meta = SnapshotMeta {
         last_log_id: Some(frozen.last_applied.ok_or(SnapshotError::NothingApplied)?),
@@ -110,6 +111,7 @@ fn write_items(
     };
     let raft = codec::encode_snapshot_meta(&meta);
     for item in frozen.state.snapshot_items(raft, |id| frozen.blob(id)) {
+        task.rest_if_due();
         writer.write(&item.map_err(|error| SnapshotError::Blob(Box::new(error)))?)?;
     }
     Ok(meta)

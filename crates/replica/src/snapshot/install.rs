@@ -141,6 +141,7 @@ impl SnapshotStore {
         applied: &AppliedState,
         data: SnapshotData,
     ) -> Result<(), SnapshotError> {
+        applied.pace.hurry();
         let _exclusive = self.lock_exclusive();
         let received = data.received.ok_or(SnapshotError::NotReceived)?;
         let failed = |error: IndexError| SnapshotError::Blob(Box::new(error));

@@ -26,6 +26,7 @@ use super::checkpoints::Checkpoints;
 use super::content::{AppliedContent, RestoredState};
 use super::error::{ApplyError, IndexError};
 use super::index::BlobIndex;
+use super::pace::Pace;
 use super::recent::RecentEntries;
 use super::view::AppliedView;
 use crate::audit_log::Readers;
@@ -55,6 +56,7 @@ pub(crate) struct AppliedState {
     events: mpsc::UnboundedSender<ProposerEvent>,
     /// Bytes of commands applied since the last snapshot began.
     pub(super) unsnapshotted_bytes: AtomicU64,
+    pub(crate) pace: Pace,
     clock: Arc<ClusterClock>,
     counters: Arc<Counters>,
 }
@@ -104,6 +106,7 @@ impl AppliedState {
             own_session: AtomicU64::new(0),
             events,
             unsnapshotted_bytes: AtomicU64::new(0),
+            pace: Pace::default(),
             clock,
             counters,
         })

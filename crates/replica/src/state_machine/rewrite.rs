@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::apply::{AppliedState, UNPOISONED};
 use super::error::IndexError;
+use super::pace::PacedTask;
 use super::pack::BlobPack;
 use super::written::WrittenBlobs;
 use crate::disk::{OnFile, free_bytes, sync_dir};
@@ -61,7 +62,8 @@ impl AppliedState {
             Some((index.rewrite.clone()?, Arc::clone(&index.pack), index.dir.clone()))
         });
         let Some((rewrite, old_pack, dir)) = source else { return Ok(()) };
-        let pack = merge(&old_pack, &rewrite.older, BlobPack::create(&dir)?)?;
+        let pack =
+            merge(&old_pack, &rewrite.older, BlobPack::create(&dir)?, self.pace.begin_task())?;
         // Most of the erasing needs no lock.
         let mut erased = rewrite.changed.lock().clone();
         erased.iter().try_for_each(|record| pack.erase(record))?;
@@ -85,10 +87,12 @@ fn merge(
     old: &BlobPack,
     written: &WrittenBlobs,
     mut new: BlobPack,
+    mut task: PacedTask<'_>,
 ) -> Result<BlobPack, IndexError> {
     let mut written = written.iter();
     let mut next = written.next().transpose()?;
     old.for_each(|id, blob| {
+        task.rest_if_due();
         let mut is_replaced = false;
         while let Some((written_id, written_blob)) = next.take_if(|(next_id, _)| *next_id <= id) {
             is_replaced = written_id == id;
@@ -101,6 +105,7 @@ fn merge(
         Ok::<(), IndexError>(())
     })?;
     for item in next.map(Ok).into_iter().chain(written) {
+        task.rest_if_due();
         let (id, blob) = item?;
         new.push(id, &blob)?;
     }
