@@ -86,7 +86,9 @@ fn store_token(path: &Path, label: &ObjectLabel, args: &TokenArgs) -> Result<Set
 }
 
 fn read_secret(path: &Path) -> Result<Secret, CliError> {
-    decode_secret(&files::read_input(Some(path), SECRET_FILE)?).ok_or_else(|| {
+    // After sudo, the pipe belongs to another user, and cannot be opened again.
+    let file = Some(path).filter(|path| *path != Path::new("/dev/stdin"));
+    decode_secret(&files::read_input(file, SECRET_FILE)?).ok_or_else(|| {
         usage(&format!(
             "{} must have exactly {SECRET_LEN} random bytes: as 64 hex digits, as base64, or raw without a line end; `openssl rand -hex 32` makes such a secret",
             path.display()

@@ -86,10 +86,11 @@ fn a_drill_tests_exactly_the_stores_in_its_file() {
         drill
     };
 
-    for store in [None, Some("other")] {
-        let (verdict, detail) = outcome(&mut drill("ordinary", store), "key store main");
-        assert!(verdict == "succeeded" && detail.starts_with("NOT TESTED"), "{verdict}: {detail}");
-    }
+    let (verdict, detail) = outcome(&mut drill("ordinary", None), "key store main");
+    assert!(verdict == "succeeded" && detail.starts_with("NOT TESTED"), "{verdict}: {detail}");
+    let typo = drill("ordinary", Some("mian")).output().unwrap();
+    assert!(!typo.status.success());
+    assert_contains(&String::from_utf8(typo.stderr).unwrap(), &["sections for mian", "are main"]);
     assert!(control.calls().is_empty(), "{:?}", control.calls());
     let (verdict, detail) = outcome(&mut drill("hsm-example", None), "key");
     assert!(verdict == "blocked" && detail.contains("--key-stores"), "{verdict}: {detail}");
