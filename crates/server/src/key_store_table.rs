@@ -13,12 +13,38 @@ use crate::config::Config;
 
 /// How long after a store's failure an answer *unavailable* also closes its connection.
 const FAILURE_WINDOW: Duration = Duration::from_secs(1);
+/// The pace of the refusals after a burst.
+const REFUSAL_INTERVAL: Duration = Duration::from_millis(125);
+const REFUSAL_BURST: u32 = 8;
 
 /// The devices, which do nothing until a request or a probe needs them.
 pub(crate) struct KeyStoreTable {
     devices: BTreeMap<StoreName, Store>,
     probes: Mutex<BTreeMap<StoreName, Probe>>,
     last_failure: Mutex<Option<Instant>>,
+    pub(crate) refusals: RefusalPace,
+}
+
+/// Spaces out the refusals that devices cause. Each costs an audit entry and a new TLS connection,
+/// so clients that retry at once would take the processor from the keys that work.
+#[derive(Default)]
+pub(crate) struct RefusalPace {
+    /// When a whole burst is allowed again.
+    rested: Mutex<Option<Instant>>,
+}
+
+impl RefusalPace {
+    /// When to send a refusal: at once if there have been few, and at `deadline` at the latest.
+    pub(crate) fn take_turn(&self, now: Instant, deadline: Instant) -> Instant {
+        let mut rested = self.rested.lock();
+        let next = rested.map_or(now, |rested| rested.max(now)) + REFUSAL_INTERVAL;
+        let turn = now + (next - now).saturating_sub(REFUSAL_INTERVAL * REFUSAL_BURST);
+        if turn > deadline {
+            return deadline;
+        }
+        *rested = Some(next);
+        turn
+    }
 }
 
 /// The result of looking at each object of a store.
@@ -58,6 +84,7 @@ impl KeyStoreTable {
             devices: settings.map(|it| (it.name.clone(), Store::new(it.clone(), node))).collect(),
             probes: Mutex::default(),
             last_failure: Mutex::default(),
+            refusals: RefusalPace::default(),
         }
     }
 
@@ -138,5 +165,24 @@ fn describe_probe(store: &KeyStore, probe: Option<&Probe>) -> KeyStoreStatus {
             domain_id: device.domains.first().map(|id| id.0.to_vec()).unwrap_or_default(),
             ..in_state(KeyStoreState::Ready)
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_refusals_waits_but_never_beyond_its_deadline() {
+        let pace = RefusalPace::default();
+        let began = Instant::now();
+        let wait_ms = |after_secs| {
+            let now = began + Duration::from_secs(after_secs);
+            (pace.take_turn(now, now + Duration::from_millis(300)) - now).as_millis()
+        };
+        let flood: Vec<_> = (0..1_000).map(|_| wait_ms(0)).collect();
+        assert_eq!(flood[..12], [0, 0, 0, 0, 0, 0, 0, 0, 125, 250, 300, 300]);
+        assert_eq!(flood.last(), Some(&300));
+        assert_eq!(wait_ms(1), 0, "the flood has left a debt");
     }
 }

@@ -58,7 +58,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// requests move to other nodes.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The interval between health checks while a response is pending.
+/// The wait before the first health check while a response is pending. It doubles up to
+/// [`KEEP_ALIVE_INTERVAL`], so that many slow requests add little load to their node.
 const HEALTH_CHECK_AFTER: Duration = Duration::from_millis(200);
 /// Longer than a round trip between continents.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(450);
@@ -160,8 +161,10 @@ impl Link {
     /// Waits until the node leaves a health check unanswered. A node that is only busy with a slow
     /// request answers the checks.
     pub(crate) async fn until_unresponsive(&self) {
+        let mut pause = HEALTH_CHECK_AFTER;
         loop {
-            tokio::time::sleep(HEALTH_CHECK_AFTER).await;
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(KEEP_ALIVE_INTERVAL);
             let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
             let channel = AttemptChannel(self.channel.clone(), SendGate::default());
             let check = Box::pin(channel.unary(path, self.request(Bytes::new())));

@@ -31,9 +31,6 @@ use crate::peer::dialer::RequiredProof;
 
 /// For one use, with its time in the queue.
 const USE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Each refusal commits an audit entry. Clients that retry at once would take these commits from
-/// the keys that work.
-const FAILURE_TIME_MIN: Duration = Duration::from_millis(200);
 /// For a new process, its login and one object. The request still ends within one attempt of a client.
 const EXAMINATION_TIMEOUT: Duration = Duration::from_secs(4);
 /// A voter's own error should arrive before the caller gives up.
@@ -54,10 +51,11 @@ pub(super) async fn ask_store(
 ) {
     match question {
         StoreQuestion::Use(question) => {
-            let earliest_failure = tokio::time::Instant::now() + FAILURE_TIME_MIN;
+            let deadline = Instant::now() + USE_TIMEOUT;
             let answer = within(USE_TIMEOUT, use_object(hosted, holder, &question)).await;
-            if matches!(answer, Err(DeviceError::Failed(_))) {
-                Box::pin(sleep_until(earliest_failure)).await;
+            if answer.is_err() {
+                let turn = hosted.key_stores.refusals.take_turn(Instant::now(), deadline);
+                Box::pin(sleep_until(turn.into())).await;
             }
             question.answer(answer);
         }
