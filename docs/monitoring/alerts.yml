@@ -195,6 +195,13 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenameunresolved"
           summary: "{{ $labels.instance }} cannot look up a name in DNS"
           description: "Do not restart the node, which may depend on a kept address. `conclave doctor` shows the name."
+      - alert: ConclavePolicyAlert
+        expr: time() - conclave_last_alert_timestamp_seconds < 900
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavepolicyalert"
+          summary: "A policy of the account {{ $labels.account }} has raised an alert at {{ $labels.instance }}"
+          description: "`conclave audit list --alerts --since 1h` names the principal, the key and the statement."
       - alert: ConclaveKeyStoreFailing
         expr: conclave_findings{kind="key-store-failing"} > 0
         for: 2m

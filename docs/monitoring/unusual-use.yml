@@ -25,6 +25,13 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavedecryptionjump"
           summary: "A principal of {{ $labels.domain }} decrypts far more than usual"
           description: "`conclave audit unusual` names the principal. `conclave audit usage --principal NAME` shows the keys."
+      - alert: ConclaveSignatureJump
+        expr: conclave_unusual_use_findings{kind="signature-jump"} > 0
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesignaturejump"
+          summary: "A principal of {{ $labels.domain }} signs far more than usual"
+          description: "`conclave audit unusual` names the principal. `conclave audit usage --principal NAME` shows the keys."
       - alert: ConclaveDenialJump
         expr: conclave_unusual_use_findings{kind="denial-jump"} > 0
         labels: { severity: warning }

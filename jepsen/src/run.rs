@@ -13,6 +13,7 @@ use crate::cluster::topology::Topology;
 use crate::cluster::{ADMIN, AS_ADMIN, Cluster, Setup};
 use crate::fault::Fault;
 use crate::history::{self, AuditEntry, now_ns};
+use crate::judge::use_counts::UseCounts;
 use crate::judge::{Verdict, judge, judge_coverage};
 use crate::model::is_device_failure;
 use crate::plan::Plan;
@@ -181,8 +182,10 @@ async fn read_audit_log(cluster: &Cluster, workload: Workload) -> Result<Vec<Aud
     let mut stream =
         cluster.client(ADMIN)?.list_audit(v1::ListAuditRequest::default()).await?.value;
     let mut entries = Vec::new();
+    let mut counts = UseCounts::default();
     while let Some(item) = stream.next().await? {
         let entry = item.entry.context("an audit entry is empty")?;
+        counts.check(&entry)?;
         if workload == Workload::KeyStores && is_device_failure(&entry.reason) {
             continue;
         }

@@ -337,6 +337,10 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         A::SuspendAccount => {
             " (the accounts work again; repeat `conclave account suspend` before clients return)"
         }
+        A::SuspendPrincipal => {
+            " (the principals work again; repeat `conclave principal suspend` before clients return)"
+        }
+        A::ResumePrincipal => " (the suspension may come back; see `conclave principal list`)",
         A::ResumeAccount => " (the suspension may come back; see `conclave account list`)",
         A::DealOperatorShares => " (the old operator shares work again)",
         A::CancelKeyDeletion => " (cancel again within 7 days, or the keys are destroyed)",

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_audit::subject::{split_subject_name, subject_name};
-use conclave_policy::{Principal, StatementEffect, without_role_path};
+use conclave_policy::{Principal, without_role_path};
 use serde::Serialize;
 
 use crate::access::{Key, Model, is_trusted};
@@ -102,12 +102,15 @@ pub fn find_unused(
             principal.roles.iter().filter(|it| !needed.contains(&((*it).clone(), &*principal.name)))
         {
             let Some(role) = model.role(name) else { continue };
-            let mut statements = role.identity_policies().flat_map(|it| &it.policy.statements);
-            let detail = match statements.any(|it| it.effect == StatementEffect::Deny) {
-                true => "has allowed no request, but its Deny may be needed",
-                false => "has allowed no request",
+            let statements = role.identity_policies().flat_map(|it| &it.policy.statements);
+            let detail = match statements.map(|it| it.effect).filter(|it| it.is_restrictive()).min()
+            {
+                Some(effect) => {
+                    format!("has allowed no request, but its {} may be needed", effect.name())
+                }
+                None => "has allowed no request".to_owned(),
             };
-            add("role", name, &principal.name, detail.to_owned());
+            add("role", name, &principal.name, detail);
         }
     }
     for (role, trusts) in &model.trusts {

@@ -6,7 +6,10 @@ use std::time::Duration;
 use conclave_kms::Caller;
 use conclave_kms::identity::Session;
 use conclave_kms::params::RequestId;
+use conclave_proto::{CallerReason, REASON_HEADER};
 use conclave_transport::{Connection, RemoteAddress};
+
+use crate::error::{RequestError, invalid};
 
 /// The identity and the age of a call, as sent by the client.
 #[derive(Clone, Debug)]
@@ -17,18 +20,31 @@ pub struct CallMeta {
     pub age: Duration,
     /// The header `User-Agent`, which nothing verifies.
     pub user_agent: Option<Arc<str>>,
+    /// The header `conclave-reason`.
+    pub reason: Option<CallerReason>,
 }
 
 impl CallMeta {
     /// For a call whose headers are not read.
     pub fn unknown() -> Self {
-        Self { request_id: RequestId::random(), age: Duration::ZERO, user_agent: None }
+        Self {
+            request_id: RequestId::random(),
+            age: Duration::ZERO,
+            user_agent: None,
+            reason: None,
+        }
     }
 
     /// The request id, if this attempt is a retry.
     pub fn retry_of(&self) -> Option<RequestId> {
         (!self.age.is_zero()).then(|| self.request_id.clone())
     }
+}
+
+/// Parses the header with the caller's reason. An empty header counts as none.
+pub(crate) fn parse_reason(header: &[u8]) -> Result<Option<CallerReason>, RequestError> {
+    let reason = (!header.is_empty()).then(|| CallerReason::parse(header)).transpose();
+    reason.map_err(|error| invalid(format!("{REASON_HEADER}: {error}")))
 }
 
 /// Describes the caller for decisions and audit entries.
@@ -42,6 +58,7 @@ pub fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
         source_address: connection.remote_text().to_owned(),
         proxy_address: connection.remote.proxy,
         user_agent: meta.user_agent.clone(),
+        reason: meta.reason.clone(),
         request_id: meta.request_id.clone(),
         retry_of: meta.retry_of(),
     }
@@ -68,6 +85,7 @@ pub(crate) fn named_caller(principal: String, remote: RemoteAddress, meta: &Call
         source_address: remote.to_string(),
         proxy_address: remote.proxy,
         user_agent: meta.user_agent.clone(),
+        reason: meta.reason.clone(),
         request_id: meta.request_id.clone(),
         retry_of: meta.retry_of(),
     }

@@ -118,6 +118,8 @@ define_actions! {
     DeleteAccessKey: ChangesRights;
     SetPrincipalTags: ChangesRights;
     SetPrincipalMark: ChangesRights;
+    SuspendPrincipal: ChangesRights;
+    ResumePrincipal: ChangesRights;
     CreateRole: ChangesRights;
     UpdateRole: ChangesRights;
     DeleteRole: ChangesRights;

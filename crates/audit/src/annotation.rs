@@ -16,6 +16,7 @@ use conclave_crypto::sha256;
 use conclave_proto::audit::{Entry, Pair};
 
 use crate::entry::check_entry;
+use crate::parameters::CALLER_REASON;
 
 pub(crate) const RESULT_PREFIX: &str = "Result.";
 pub(crate) const POLICY_TEXT_PREFIX: &str = "PolicyText.";
@@ -75,6 +76,12 @@ pub fn attach_user_agent(entry: &mut Entry, user_agent: &str) {
     if !value.is_empty() {
         insert_if_valid(entry, Pair { name: USER_AGENT.to_owned(), value });
     }
+}
+
+/// Adds the reason that the caller has given to a valid entry, if it fits. Unlike an annotation, it
+/// appears in every shape of event.
+pub fn attach_reason(entry: &mut Entry, reason: &str) {
+    insert_if_valid(entry, Pair { name: CALLER_REASON.to_owned(), value: reason.to_owned() });
 }
 
 /// Whether a parameter is an annotation.

@@ -31,6 +31,7 @@
 
 pub mod accounts;
 pub mod action;
+pub mod alerts;
 pub mod aliases;
 pub mod annotation;
 pub mod archive;

@@ -10,6 +10,10 @@ pub const ALIAS_NAME: &str = "AliasName";
 pub const TARGET_KEY_ID: &str = "TargetKeyId";
 /// The `host:port` of the load balancer that has passed the request on.
 pub const PROXY_ADDRESS: &str = "ProxyAddress";
+/// The statements that have raised an alert; see [`alerts`](crate::alerts).
+pub const ALERT: &str = "Alert";
+/// Why the caller claims to send the request. Nothing verifies it.
+pub const CALLER_REASON: &str = "CallerReason";
 /// The 12 digits of the caller's account. Absent for a caller of the first account.
 pub const CALLER_ACCOUNT: &str = "CallerAccount";
 /// The 12 digits of the further account in which a caller of the first account has acted, or

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 
 use conclave_proto::audit::Entry;
 
-use crate::parameters::{PROXY_ADDRESS, is_key_version};
+use crate::parameters::{ALERT, PROXY_ADDRESS, is_key_version};
 
 /// Covers the retries of the client (30 s), also behind an agent that an SDK calls again.
 pub const WINDOW_MS: u64 = 120_000;
@@ -110,7 +110,7 @@ impl RepeatDetector {
     }
 
     /// Covers the caller, the request and the outcome, but not the way to the node, nor the key's
-    /// version, which a rotation can change between two attempts.
+    /// version or an alert, which can change between two attempts.
     fn digest(&self, entry: &Entry) -> u64 {
         let mut hasher = self.hasher.build_hasher();
         let Entry { request_id, principal, certificate_serial, access_key_id, action, .. } = entry;
@@ -118,10 +118,9 @@ impl RepeatDetector {
         entry.outcome.hash(&mut hasher);
         entry.resources.hash(&mut hasher);
         entry.encryption_context.len().hash(&mut hasher);
-        let parameters = entry
-            .parameters
-            .iter()
-            .filter(|pair| pair.name != PROXY_ADDRESS && !is_key_version(pair));
+        let parameters = entry.parameters.iter().filter(|pair| {
+            pair.name != PROXY_ADDRESS && pair.name != ALERT && !is_key_version(pair)
+        });
         for pair in entry.encryption_context.iter().chain(parameters) {
             [&pair.name, &pair.value].hash(&mut hasher);
         }

@@ -1,6 +1,7 @@
 //! One HTTP request with its response.
 
 use bytes::Bytes;
+use conclave_proto::REASON_HEADER;
 use conclave_proto::v1::AwsRequest;
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -93,6 +94,7 @@ impl Exchange {
             is_retry: attempt_number(head).is_some_and(|number| number > 1),
             body: bytes,
             user_agent: header_text(head, "user-agent").unwrap_or_default().to_owned(),
+            reason: head.headers.get(REASON_HEADER).map_or_default(|it| it.as_bytes().to_vec()),
         })
     }
 

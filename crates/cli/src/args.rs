@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::global::{GlobalOptions, choose_domain_variable, find_ignored_domain_variable};
+use crate::reason::find_reason;
 use crate::{
     agent::AgentArgs, bench::BenchArgs, commands, flag_warnings::find_warnings, help, linux_only,
     old_syntax, output,
@@ -66,7 +67,8 @@ impl Cli {
         if let Some(error) = linux_only::refuse(&path).filter(|_| !cfg!(target_os = "linux")) {
             exit_with(&error);
         }
-        let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        cli.global.reason = find_reason(&matches);
         let mut warnings = find_warnings(&command, &matches);
         warnings.extend(find_ignored_domain_variable());
         let needs_hardening = matches.subcommand_name().is_none_or(needs_hardening);

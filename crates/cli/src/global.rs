@@ -20,6 +20,9 @@ pub(crate) struct GlobalOptions {
     // The first field, because clap removes each argument from the matches after parsing.
     #[command(flatten)]
     pub(crate) typed: TypedArguments,
+    /// The `--reason` of a command that uses a key.
+    #[arg(skip)]
+    pub(crate) reason: Option<conclave_proto::CallerReason>,
     /// The domain to call, from the file of profiles. By default, the domain in the key's ARN, or
     /// else --endpoints.
     #[arg(long, env = variables::PROFILE, global = true, value_name = "NAME")]
@@ -80,6 +83,7 @@ impl GlobalOptions {
     ) -> Self {
         Self {
             typed: TypedArguments::default(),
+            reason: None,
             profile: None,
             profiles: None,
             endpoints: Some(endpoints.join(",")),

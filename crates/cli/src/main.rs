@@ -27,6 +27,7 @@ mod key_arg;
 mod linux_only;
 mod old_syntax;
 mod output;
+mod reason;
 mod recovery_file;
 mod reminder;
 #[cfg(target_os = "linux")]

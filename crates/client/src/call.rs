@@ -27,8 +27,10 @@ use std::{
 use conclave_pki::{
     Identity, TlsMaterial, api_client_config, domain::DomainId, session_client_config,
 };
+use conclave_proto::{CallerReason, REASON_HEADER};
 use conclave_transport::Resolver;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 use tonic::{Request, Response, Status};
 
@@ -77,6 +79,7 @@ pub struct Client {
     pinned: Option<usize>,
     repetition: Repetition,
     pub(crate) request_id: Option<RequestId>,
+    reason: Option<HeaderValue>,
     pub(crate) credentials: Option<SessionCredentials>,
     timeout: Duration,
     /// See [`Client::with_probe_timeout`].
@@ -175,6 +178,7 @@ impl Client {
             pinned: None,
             repetition: Repetition::Failover,
             request_id: None,
+            reason: None,
             credentials: None,
             timeout,
             probe_timeout: None,
@@ -280,6 +284,12 @@ impl Client {
     /// Returns a client that sends `request_id` with every call, instead of a random id.
     pub fn with_request_id(&self, request_id: RequestId) -> Self {
         Self { request_id: Some(request_id), ..self.clone() }
+    }
+
+    /// Returns a client whose calls tell the audit log why they are made. Nodes before 0.6 ignore it.
+    pub fn with_reason(&self, reason: &CallerReason) -> Self {
+        let header = HeaderValue::from_bytes(reason.as_str().as_bytes());
+        Self { reason: Some(header.expect("a reason has no control character")), ..self.clone() }
     }
 
     /// Returns a client that requires every node to prove to be open, if the domain id is
@@ -396,6 +406,10 @@ impl Client {
                 let link = self.nodes.list[node].link(self.allow_sealed);
                 let gate = SendGate::default();
                 let mut request = retries.begin_attempt(link.request(request.clone()));
+                if let Some(reason) = &self.reason {
+                    let headers: &mut HeaderMap = request.metadata_mut().as_mut();
+                    headers.insert(REASON_HEADER, reason.clone());
+                }
                 if let Some(credentials) = &self.credentials {
                     credentials.add_to(&mut request);
                 }

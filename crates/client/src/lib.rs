@@ -52,7 +52,7 @@ pub use conclave_pki::domain::{DomainId, ProofError};
 pub use conclave_pki::{
     ConfigError, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TrustedCas,
 };
-pub use conclave_proto::{Exception, RefusalCause, v1};
+pub use conclave_proto::{CallerReason, Exception, InvalidReason, RefusalCause, v1};
 pub use connect::{ConnectError, ProofStream, connect_for_proof};
 pub use endpoint::{Endpoint, EndpointError};
 pub use enrolment::{EnrolmentToken, TokenFileError};

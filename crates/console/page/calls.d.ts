@@ -746,6 +746,16 @@ export type Latency = {
   max_ms: number,
 };
 
+/**
+ * A limit in a role of the principal, with the uses that count now.
+ */
+export type Limit = {
+  statement: string,
+  effect: string,
+  uses: number,
+  uses_max: number,
+};
+
 export type Link = {
   name: string,
   state: string,
@@ -951,6 +961,10 @@ export type Principal = {
   enrolled_by: Array<string>,
   is_marked: boolean,
   /**
+   * The start of its suspension; 0: none.
+   */
+  suspended_ms: number,
+  /**
    * Null if the person may not list the certificates.
    */
   sign_in: SignIn | null,
@@ -960,6 +974,7 @@ export type PrincipalDetails = {
   principal: Principal | null,
   certificates: Array<Certificate> | null,
   has_let_in: Array<string>,
+  limits: Array<Limit>,
   /**
    * Null if the domain can make a token instead.
    */
@@ -1035,6 +1050,7 @@ export type Replay = {
   replayed: number,
   broken: number,
   flips: Array<Flip>,
+  limits: Array<WatchReport>,
   unreadable_keys: Array<string>,
   warnings: Array<string>,
 };
@@ -1399,6 +1415,31 @@ export type Versions = {
   period_days: number | null,
   next_ms: number | null,
   versions: Array<Version>,
+};
+
+/**
+ * What a limit or an alert would have done.
+ */
+export type WatchReport = {
+  statement: string,
+  /**
+   * The ARN of the key, for a statement of a key policy.
+   */
+  key: string | null,
+  effect: string,
+  /**
+   * `None` for an alert without a limit.
+   */
+  uses_max: number | null,
+  /**
+   * The highest count, and the principal whose request has brought it about.
+   */
+  highest_uses: number,
+  highest_principal: string,
+  /**
+   * The requests that the statement denies or reports.
+   */
+  requests: number,
 };
 
 export type WorkloadSetup = {

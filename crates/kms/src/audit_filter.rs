@@ -74,6 +74,7 @@ impl Filter {
             resources: resources(request).filter_map(|it| given(it)).flat_map(spellings).collect(),
             outcome,
             emergency: request.emergency,
+            alerts: request.alerts,
             further_account: None,
         };
         Ok(Self {

@@ -177,6 +177,7 @@ pub mod accounts {
     pub use crate::model::account::suspension::suspended_since_ms;
 }
 
+pub use conclave_store::UseCounter;
 pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;

@@ -119,6 +119,8 @@ pub enum Bug {
     SweepKeepsCache,
     /// A request that has the answer of its device does not check the key store again.
     StoreCheckSkipped,
+    /// A batch checks the guard of a limit only for the first of its uses.
+    LimitGuardRemembered,
 }
 
 thread_local! {

@@ -89,6 +89,8 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:SetPrincipalRoles",
     "conclave:SetPrincipalTags",
     "conclave:SetPrincipalMark",
+    "conclave:SuspendPrincipal",
+    "conclave:ResumePrincipal",
     "conclave:DeletePrincipal",
     "conclave:ListPrincipals",
     "conclave:GetCallerIdentity",
@@ -158,6 +160,19 @@ pub(crate) const CONTEXT_ACTIONS: &[&str] = &[
     "kms:GenerateDataKeyWithoutPlaintext",
     "kms:ReEncryptFrom",
     "kms:ReEncryptTo",
+];
+
+/// The other actions that use a key's material.
+pub(crate) const OTHER_USE_ACTIONS: &[&str] = &[
+    "kms:CreateStoredKey",
+    "kms:Decapsulate",
+    "kms:DeriveSharedSecret",
+    "kms:Encapsulate",
+    "kms:GenerateMac",
+    "kms:GetStoredKey",
+    "kms:Sign",
+    "kms:Verify",
+    "kms:VerifyMac",
 ];
 
 /// The other actions that accept an alias in place of a key id.

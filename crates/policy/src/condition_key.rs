@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use conclave_proto::Feature;
 
-use crate::action::{CONTEXT_ACTIONS, OTHER_ALIAS_ACTIONS, is_action_on_key};
+use crate::action::{CONTEXT_ACTIONS, OTHER_ALIAS_ACTIONS, OTHER_USE_ACTIONS, is_action_on_key};
 
 /// A row of the table of condition keys.
 #[derive(Debug, Clone, Copy)]
@@ -187,6 +187,8 @@ condition_keys! {
 
         KeyVersion: "conclave:KeyVersion", Number, SINGLE, Only(&[&["kms:Decrypt", "kms:ReEncryptFrom"]]),
             "The version of the symmetric key in the ciphertext, also over XKS and for Vault's ciphertexts. Absent for an RSA key and for GetStoredKey.";
+        UsesInHour: "conclave:UsesInHour", Number, SINGLE, Only(&[CONTEXT_ACTIONS, OTHER_USE_ACTIONS]),
+            "The successful uses in the last hour that have matched the rest of the statement: of the key in a key policy, and of the caller in a role. Only for a [limit](guides/limits.md).";
         NodeRegion: "conclave:NodeRegion", Text, SINGLE, All,
             "The region in the certificate of the deciding node. Empty if the certificate has no region.";
         Schedules: "conclave:Schedules", Text, LIST, All, "The names of the open schedules. Absent if no schedule is open.";
@@ -233,6 +235,7 @@ impl ConditionKey {
             | Self::XksSourceVpce => Some(Feature::Xks),
             Self::DaysUnusedBeforeExemption => Some(Feature::ProtectionExceptions),
             Self::KeyVersion => Some(Feature::KeyVersionConditions),
+            Self::UsesInHour => Some(Feature::UseLimits),
             _ => None,
         }
     }
@@ -260,6 +263,47 @@ impl ConditionKey {
                 | Self::MultiRegionKeyType
                 | Self::GrantIsForAwsResource
         )
+    }
+
+    /// Whether the key follows from parameters or credentials of the request, and not from the caller's
+    /// identity, the key or the clock.
+    pub(crate) fn is_chosen_by_caller(&self) -> bool {
+        use ConditionKey::*;
+        matches!(
+            self,
+            EncryptionContext(_)
+                | EncryptionContextKeys
+                | RequestTag(_)
+                | TagKeys
+                | RequestAlias
+                | EncryptionAlgorithm
+                | SigningAlgorithm
+                | MessageType
+                | MacAlgorithm
+                | DataKeyPairSpec
+                | GranteePrincipal
+                | RetiringPrincipal
+                | GrantOperations
+                | GrantConstraintType
+                | BypassPolicyLockoutSafetyCheck
+                | RotationPeriodInDays
+                | ScheduleKeyDeletionPendingWindowInDays
+                | ExpirationModel
+                | WrappingAlgorithm
+                | WrappingKeySpec
+                | SecureTransport
+                | MultiFactorAuthPresent
+                | MultiFactorAuthAge
+                | MfaAge
+                | Approvals
+                | NodeRegion
+        )
+    }
+
+    /// Whether a request gets the key's values only with a second factor or a second person.
+    pub(crate) fn is_proof_of_identity(&self) -> bool {
+        use ConditionKey::*;
+        matches!(self, MultiFactorAuthPresent | MultiFactorAuthAge | MfaAge | Approvals)
     }
 
     /// Whether the text has the form that the key's values have in a request.

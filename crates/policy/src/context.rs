@@ -35,6 +35,8 @@ impl AccessRequest<'_> {
 pub struct Context {
     values: BTreeMap<ConditionKey, Vec<String>>,
     alternatives: BTreeMap<ConditionKey, String>,
+    /// The counts of limits, by the name of the statement.
+    uses: BTreeMap<String, u32>,
 }
 
 impl Context {
@@ -51,6 +53,25 @@ impl Context {
     /// an Allow never sees the second value.
     pub fn insert_alternative(&mut self, key: ConditionKey, value: String) {
         self.alternatives.insert(key, value);
+    }
+
+    /// Sets `conclave:UsesInHour` for the limit with this [name](crate::Watch::name). Other limits
+    /// see the key's ordinary value, which only a simulation sets.
+    pub fn insert_uses(&mut self, statement: String, uses: u32) {
+        self.uses.insert(statement, uses);
+    }
+
+    /// The count that a limit sees.
+    pub fn uses(&self, statement: impl FnOnce() -> String) -> u32 {
+        let own = (!self.uses.is_empty()).then(|| self.uses.get(&statement())).flatten();
+        let simulated = || self.get(&ConditionKey::UsesInHour).first()?.parse::<f64>().ok();
+        own.copied().unwrap_or_else(|| simulated().map_or(0, |uses| uses as u32))
+    }
+
+    /// Takes over all values and counts of `other`.
+    pub fn override_with(&mut self, other: &Self) {
+        self.values.extend(other.values.clone());
+        self.uses.extend(other.uses.clone());
     }
 
     /// The values of a key. Empty if the key is absent.

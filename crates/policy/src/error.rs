@@ -1,7 +1,7 @@
 //! Errors in policy documents. A `path` locates the invalid element, as in `Statement[0].Action`.
 
 use crate::condition_key::ValueType;
-use crate::limits::POLICY_BYTES_MAX;
+use crate::limits::{POLICY_BYTES_MAX, USE_LIMITS_MAX};
 
 /// The reason why a policy is invalid. The messages address the author of the policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +33,11 @@ pub enum PolicyError {
          the exempt users and roles"
     )]
     DeniesNobody { path: String },
+    #[error(
+        "{count} statements have the condition key conclave:UsesInHour; a key or a role can have \
+         {USE_LIMITS_MAX}. Merge some of them, or split the role"
+    )]
+    TooManyLimits { count: usize },
     #[error("{path}: {error}")]
     Element { path: String, error: ElementError },
 }

@@ -10,3 +10,7 @@ pub const VALUES_MAX: usize = 1000;
 /// takes a few nanoseconds, and an ordinary policy needs a few hundred steps. Beyond the limit, the
 /// remaining comparisons count against the caller.
 pub const MATCH_STEPS_MAX: usize = 400_000;
+/// Maximum number of limits on uses in a key policy, or in all policies of a role.
+pub const USE_LIMITS_MAX: usize = 4;
+/// The highest number in such a limit.
+pub const USES_MAX: u32 = 1_000_000_000;

@@ -140,6 +140,10 @@ define_features! {
     KeyVersionConditions: 26, "the condition key conclave:KeyVersion";
     /// A key needs an HSM or another KMS. An older node would use its material alone.
     KeyStores: 26, "a key store";
+    /// A statement limits uses, or raises an alert. An older node could not parse the policy.
+    UseLimits: 26, "a limit or an alert in a policy";
+    /// A principal is suspended. An older node would serve it.
+    SuspendedPrincipals: 26, "the suspension of a principal";
 }
 
 impl Feature {

@@ -3,6 +3,7 @@
 //! The sources are in `proto/`. Messages with secrets or confidential names get a redacted `Debug`.
 //! `build.rs` adds the JSON form of the AWS API to the messages of the key service.
 
+mod caller_reason;
 pub mod codec;
 mod exception;
 mod feature;
@@ -63,6 +64,7 @@ mod conclave {
     }
 }
 
+pub use caller_reason::{CallerReason, InvalidReason, REASON_HEADER};
 /// Audit entries and their hash chain.
 pub use conclave::audit::v1 as audit;
 /// The service between linked domains.

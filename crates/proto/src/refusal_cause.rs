@@ -52,5 +52,9 @@ text_enum! {
         KeyStoreDisconnected = "key-store-disconnected",
         /// The token refuses the PIN in the request.
         WrongPin = "wrong-pin",
+        /// A limit in a policy allows no further use in this hour.
+        UseLimit = "use-limit",
+        /// The caller's principal is suspended.
+        PrincipalSuspended = "principal-suspended",
     }
 }

@@ -25,11 +25,12 @@ use conclave_proto::store as proto;
 use prost::Message;
 
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH, MAX_WRITES_PER_TXN};
-use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
+use crate::txn::body::{CheckedEntry, TxnSizes, check_counted, check_sizes, check_writes};
 use crate::txn::guard::{BatchGuards, Guard};
 use crate::txn::write::{CheckedWrite, RecordUse, Write, WriteOp};
 use crate::{
-    BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TimeMs, TxnId, feature_level,
+    BodyError, ChildSet, CountedUse, CounterId, GuardDigest, RecordId, RecordIdError, TimeMs,
+    TxnId, feature_level,
 };
 
 /// The highest feature level that this version can apply. A command's *feature level* is the
@@ -106,6 +107,7 @@ pub(crate) struct TxnContent {
     pub(crate) now_ms: u64,
     /// Positions of well-formed guards in the [`BatchGuards`].
     pub(crate) guards: Vec<u32>,
+    pub(crate) counted: Vec<CountedUse>,
     pub(crate) update: StateUpdate,
     pub(crate) idempotency_key: Option<[u8; 32]>,
     pub(crate) response: Vec<u8>,
@@ -178,6 +180,9 @@ fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
             .map(|set| Guard::CountBelow(set, count_below.limit)),
         Condition::UseUnchanged(unchanged) => parse_record(&unchanged.record)?
             .map(|record| Guard::UseUnchanged(record, unchanged.audit_index)),
+        Condition::UsesBelow(below) => (below.counter.as_ref().and_then(CounterId::parse))
+            .filter(|_| below.limit > 0)
+            .map(|counter| Guard::UsesBelow(counter, below.limit)),
     };
     Ok(parsed.filter(|_| guard.record.is_empty() && guard.digest.is_empty()))
 }
@@ -219,6 +224,9 @@ fn parse_txn(
         response_bytes: txn.response.len(),
     })?;
     check_writes(&writes)?;
+    let counted: Option<Vec<_>> = txn.counted.into_iter().map(CountedUse::parse).collect();
+    let counted = counted.ok_or(BodyError::CountedUses)?;
+    check_counted(&counted)?;
     if let Some(&number) = txn.guards.iter().find(|number| guards.get(**number).is_none()) {
         return Err(BodyError::Guard { number }.into());
     }
@@ -226,6 +234,7 @@ fn parse_txn(
     Ok(TxnContent {
         now_ms: txn.now_ms,
         guards: txn.guards,
+        counted,
         update: StateUpdate { writes, uses, audit: CheckedEntry::parse(txn.audit)? },
         idempotency_key: txn.idempotency_key.as_slice().try_into().ok(),
         response: txn.response,

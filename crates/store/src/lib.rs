@@ -27,6 +27,7 @@
 
 mod audit_start;
 pub mod command;
+mod counter;
 pub mod digest;
 mod effects;
 pub mod feature_level;
@@ -48,6 +49,7 @@ pub mod view;
 
 pub use audit_start::AuditStart;
 pub use command::{CheckedCommand, FEATURE_LEVEL, Fatal};
+pub use counter::{CountedUse, CounterId, UseCounter};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
 pub use effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
 pub use id::{ChildSet, Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs, TxnId};

@@ -31,6 +31,12 @@ pub const MAX_WRITES_PER_TXN: usize = 64;
 /// Record uses per txn. ReEncrypt uses two keys.
 pub const MAX_USES_PER_TXN: usize = 8;
 
+/// Groups of counters per txn: one for each role of the caller, and one for each key.
+pub const MAX_GROUPS_PER_TXN: usize = 64;
+
+/// Limits on uses per key or role, and so counters per group.
+pub const MAX_LIMITS_PER_GROUP: usize = 4;
+
 /// Difference between the time at which a node decided a txn and the cluster time at which the txn
 /// is applied, in milliseconds. Beyond the limit, the txn conflicts and must be decided again.
 pub const MAX_DECISION_SKEW_MS: u64 = 5_000;

@@ -11,9 +11,9 @@ use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_proto::store as proto;
 
 use crate::{
-    ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FEATURE_LEVEL, Fatal, GuardDigest, Kind,
-    LastUse, LogIndex, Outcome, ReadError, RecordId, Rejection, ReplayError, SavedChange, State,
-    TxnBody, TxnId, View, Write, member_change,
+    ApplyEffects, BatchBuilder, BlobDigest, ChildSet, CounterId, FEATURE_LEVEL, Fatal, GuardDigest,
+    Kind, LastUse, LogIndex, Outcome, ReadError, RecordId, Rejection, ReplayError, SavedChange,
+    State, TxnBody, TxnId, View, Write, member_change,
 };
 
 /// A [`State`] together with its blobs and audit chain.
@@ -165,6 +165,10 @@ impl View for MemoryStore {
 
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.state.last_use(id)
+    }
+
+    fn counted_uses(&self, counter: &CounterId, decided_ms: u64) -> u32 {
+        self.state.counted_uses(counter, decided_ms)
     }
 
     fn audit_key_writes(&self) -> u64 {

@@ -7,9 +7,10 @@
 //! 1. The header.
 //! 2. The records.
 //! 3. The digests of the *child sets* (all records of a kind under a parent).
-//! 4. The client sessions, with the outcomes of their recent transactions (txns).
-//! 5. The idempotency keys, with the responses for retries.
-//! 6. The trailer.
+//! 4. The counters of limits on uses.
+//! 5. The client sessions, with the outcomes of their recent transactions (txns).
+//! 6. The idempotency keys, with the responses for retries.
+//! 7. The trailer.
 //!
 //! Order, counts and limits are checked item by item. At the end, the *state digest* (a Merkle hash
 //! over all records) is computed from the blobs and compared with the header. Two checks happen
@@ -29,8 +30,8 @@ use crate::snapshot::FORMAT;
 use crate::tables::idempotency::StoredResponse;
 use crate::tables::sessions::{RecentOutcomes, Session};
 use crate::{
-    BlobDigest, ChildSet, FEATURE_LEVEL, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
-    RecordIdError, Rejection, Revision, SegmentPosition, State, TimeMs,
+    BlobDigest, ChildSet, CounterId, FEATURE_LEVEL, GuardDigest, LastUse, LogIndex, Outcome,
+    RecordId, RecordIdError, Rejection, Revision, SegmentPosition, State, TimeMs, UseCounter,
 };
 
 /// Maximum size of the replica's Raft metadata in a snapshot header, in bytes.
@@ -45,6 +46,7 @@ pub struct Restorer {
     items: u64,
     last_record: Option<RecordId>,
     last_set: Option<ChildSet>,
+    last_counter: Option<CounterId>,
     child_sets: u64,
 }
 
@@ -54,6 +56,7 @@ enum Section {
     Header,
     Records,
     ChildSets,
+    Counters,
     Sessions,
     IdempotencyKeys,
     Complete,
@@ -82,6 +85,7 @@ impl Restorer {
             items: 0,
             last_record: None,
             last_set: None,
+            last_counter: None,
             child_sets: 0,
         }
     }
@@ -108,6 +112,7 @@ impl Restorer {
             Item::Header(header) => self.restore_header(header)?,
             Item::Record(record) => blob = Some(self.restore_record(record)?),
             Item::ChildSet(set) => self.restore_child_set(&set)?,
+            Item::Counter(counter) => self.restore_counter(&counter)?,
             Item::Session(session) => self.restore_session(&session)?,
             Item::IdempotencyKey(key) => self.restore_idempotency_key(&key)?,
             Item::Trailer(trailer) => check_count("items", trailer.items, self.items)?,
@@ -146,6 +151,7 @@ impl Restorer {
             Item::Header(_) => (Section::Header, "header", Section::Records),
             Item::Record(_) => (Section::Records, "record", Section::Records),
             Item::ChildSet(_) => (Section::ChildSets, "child set", Section::ChildSets),
+            Item::Counter(_) => (Section::Counters, "counter", Section::Counters),
             Item::Session(_) => (Section::Sessions, "session", Section::Sessions),
             Item::IdempotencyKey(_) => {
                 (Section::IdempotencyKeys, "idempotency key", Section::IdempotencyKeys)
@@ -258,6 +264,16 @@ impl Restorer {
         let digest = GuardDigest::parse(&item.chain).map_err(|_| invalid("digest"))?;
         let has_children = self.state.records.child_sets_mut().restore_digest(&set, digest);
         if has_children { Ok(()) } else { Err(invalid("number of children")) }
+    }
+
+    fn restore_counter(&mut self, item: &proto::SnapshotCounter) -> Result<(), RestoreError> {
+        let (id, counter) =
+            UseCounter::parse(item, self.state.time).ok_or(RestoreError::Counter)?;
+        if self.last_counter.replace(id).is_some_and(|last| id <= last) {
+            return Err(RestoreError::Order { item: "counter" });
+        }
+        self.state.records.counters.restore(id, counter);
+        Ok(())
     }
 
     fn restore_session(&mut self, item: &proto::SnapshotSession) -> Result<(), RestoreError> {
@@ -393,6 +409,8 @@ pub enum RestoreError {
     LastUse { record: RecordId },
     #[error("a child set in the snapshot is damaged: invalid {field}; use another snapshot")]
     ChildSet { field: &'static str },
+    #[error("a counter of uses in the snapshot is damaged; use another snapshot")]
+    Counter,
     #[error(
         "client session {session} in the snapshot is damaged: invalid {field}; use another snapshot"
     )]
@@ -404,7 +422,7 @@ pub enum RestoreError {
     /// The trailer is missing.
     #[error("the snapshot is truncated; use another snapshot")]
     Incomplete,
-    /// A blob, a child set, a last use or the header was altered.
+    /// A blob, a child set, a last use, a counter or the header was altered.
     #[error("the snapshot's records do not match its state digest; use another snapshot")]
     StateDigest,
 }

@@ -6,11 +6,12 @@
 //! 1. The header.
 //! 2. The records by id, each with its *blob* (content), parent and last use.
 //! 3. The digests of the *child sets* (all records of a kind under a parent).
-//! 4. The client sessions by id, with the outcomes of their recent transactions. A session with
+//! 4. The counters of limits on uses, by id.
+//! 5. The client sessions by id, with the outcomes of their recent transactions. A session with
 //!    many outcomes spans consecutive items, which repeat the session id, Raft id, nonce and
 //!    *floor* (the highest sequence number whose outcome was evicted).
-//! 5. The idempotency keys in commit order.
-//! 6. The trailer, which counts the preceding items.
+//! 6. The idempotency keys in commit order.
+//! 7. The trailer, which counts the preceding items.
 
 use conclave_proto::store as proto;
 use conclave_proto::store::SnapshotItem;
@@ -52,7 +53,8 @@ impl State {
         });
         let sessions = self.sessions.iter().flat_map(|(id, session)| session_items(id, session));
         let keys = self.idempotency_keys.iter().map(|(key, stored)| idempotency_item(key, stored));
-        let rest = sets.chain(sessions).chain(keys);
+        let counters = self.records.counters.iter().map(|(id, it)| Item::Counter(it.to_proto(id)));
+        let rest = sets.chain(counters).chain(sessions).chain(keys);
         let items = header.map(Ok).chain(records).chain(rest.map(Ok));
         // The final `None` becomes the trailer, which needs the count of the preceding items.
         let mut count = 0;

@@ -19,9 +19,9 @@
 //! 5. The decision time is close to *cluster time*, the highest timestamp of the applied commands.
 //! 6. All guards hold. Guards see the writes of all earlier txns, but not the txn's own writes.
 //!
-//! Then the txn commits: the writes and *record uses* (last-use times) are applied, the audit chain
-//! grows by an entry, and the idempotency key is stored. The session records the outcome of every
-//! new txn, committed or not.
+//! Then the txn commits: the writes and *record uses* (last-use times) are applied, the counters of
+//! its limits rise, the audit chain grows by an entry, and the idempotency key is stored. The
+//! session records the outcome of every new txn, committed or not.
 //!
 //! The `Bug::…` branches are deliberate faults that check the tests. Release builds exclude them.
 
@@ -46,8 +46,8 @@ use crate::txn::body::CheckedEntry;
 use crate::txn::guard::{BatchGuards, Guard};
 use crate::txn::write::{CheckedPut, RecordUse};
 use crate::{
-    BlobDigest, ChildSet, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId,
-    Rejection, Revision, SavedChange, SegmentPosition, TimeMs, TxnId, feature_level,
+    BlobDigest, ChildSet, CounterId, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome,
+    RecordId, Rejection, Revision, SavedChange, SegmentPosition, TimeMs, TxnId, feature_level,
 };
 
 /// The replicated state, without the blobs.
@@ -110,6 +110,7 @@ impl State {
         command: CheckedCommand,
     ) -> Result<ApplyEffects, Fatal> {
         self.advance(log_index)?;
+        self.records.counters.expire(self.time, command.time);
         self.time = self.time.max(command.time);
         let mut effects = ApplyEffects::default();
         match command.op {
@@ -204,6 +205,9 @@ impl State {
                 Some(outcome) => outcome,
                 None => {
                     self.apply_update(revision, txn.id, content.update, effects);
+                    for counted in &content.counted {
+                        self.records.counters.count(counted, content.now_ms);
+                    }
                     // An empty response is not stored. The proposer leaves the response empty for
                     // a caller without any rights, so that such callers cannot fill the table.
                     if let Some(key) = content.idempotency_key
@@ -242,12 +246,13 @@ impl State {
         if txn.now_ms.abs_diff(self.time.0) > MAX_DECISION_SKEW_MS {
             return Some(Outcome::Conflict { log_index, on: None });
         }
-        let failed = guards.first_failed(&txn.guards, writes, |guard| self.guard_holds(guard));
+        let holds = |guard: &Guard| self.guard_holds(guard, txn.now_ms);
+        let failed = guards.first_failed(&txn.guards, writes, holds);
         let failed = failed.filter(|_| !Bug::GuardSkipped.is_active());
         failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard) })
     }
 
-    fn guard_holds(&self, guard: &Guard) -> bool {
+    fn guard_holds(&self, guard: &Guard, decided_ms: u64) -> bool {
         match guard {
             Guard::Record(record, digest) => {
                 self.records.get(record).map(|digest| digest.guard()) == *digest
@@ -257,6 +262,7 @@ impl State {
             Guard::UseUnchanged(record, audit_index) => {
                 self.last_use(record).map(|last| last.audit_index) == *audit_index
             }
+            Guard::UsesBelow(counter, limit) => self.counted_uses(counter, decided_ms) < *limit,
         }
     }
 
@@ -345,8 +351,8 @@ impl State {
         }
     }
 
-    /// Computes the digest over all records, parent links, set digests and last uses. Only the
-    /// parts changed since the previous call are hashed again.
+    /// Computes the digest over all records, parent links, set digests, last uses and counters.
+    /// Only the parts changed since the previous call are hashed again.
     pub fn state_digest(&self) -> [u8; 32] {
         self.records.digest()
     }
@@ -433,6 +439,16 @@ impl State {
     /// exist.
     pub fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.records.last_use(id)
+    }
+
+    /// See [`View::counted_uses`](crate::View::counted_uses).
+    pub fn counted_uses(&self, counter: &CounterId, decided_ms: u64) -> u32 {
+        self.records.counters.uses(counter, decided_ms)
+    }
+
+    /// The number of counters, including idle ones that have yet to expire.
+    pub fn counters(&self) -> usize {
+        self.records.counters.len()
     }
 
     /// The number of records.

@@ -6,7 +6,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use crate::{BlobDigest, ChildSet, GuardDigest, Kind, LogIndex, RecordId, TimeMs};
+use crate::{BlobDigest, ChildSet, CounterId, GuardDigest, Kind, LogIndex, RecordId, TimeMs};
 
 /// The most recent committed [`RecordUse`](crate::RecordUse) of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +49,10 @@ pub trait View {
     /// The last use of the record. `None` if the record is unused since its creation or does not
     /// exist.
     fn last_use(&self, id: &RecordId) -> Option<LastUse>;
+
+    /// The uses of the last hour that count against a limit, for a decision at this Unix time. For
+    /// the same time, no later view has fewer, unless the limit was removed.
+    fn counted_uses(&self, counter: &CounterId, decided_ms: u64) -> u32;
 
     /// The index of the last log entry in the view.
     fn applied(&self) -> LogIndex;

@@ -2,6 +2,7 @@
 
 mod audit_order;
 mod linearizability;
+pub(crate) mod use_counts;
 
 use porcupine_rs::CheckResult;
 use serde::{Deserialize, Serialize};

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use conclave_client::Client;
+use conclave_proto::v1::PutKeyPolicyRequest;
 
 use super::job::{AWAY, CLIENTS, FAR, Job, NEAR, wait_for_leader_at_home};
 use crate::cluster::topology::{HOME, Topology};
 use crate::cluster::{ADMIN, Cluster};
+use crate::judge::use_counts::counting_policy;
 use crate::measure::probe::{Probes, Sample, encrypt_request, percentile_ms};
 use crate::system::block_on;
 
@@ -79,6 +81,7 @@ pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
     for topology in topologies {
         let placement = topology.placement();
         let mut cluster = job.start(placement, Duration::ZERO)?;
+        add_limit(&cluster)?;
         let places = [(HOME, "at home"), (AWAY, "second region")];
         let places = &places[..topology.regions().min(places.len())];
         let mut rows: Vec<_> = places
@@ -112,6 +115,16 @@ pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
         }
         job.rows.extend(rows);
     }
+    Ok(())
+}
+
+/// Gives the key a limit that no run reaches, so that each use has a counter and its guard.
+fn add_limit(cluster: &Cluster) -> Result<()> {
+    let _in_region = cluster.network.enter(HOME);
+    let client = cluster.client(ADMIN)?;
+    let key_id = block_on(client.encrypt(encrypt_request()))?.value.key_id;
+    let policy = counting_policy(1_000_000_000);
+    block_on(client.put_key_policy(PutKeyPolicyRequest { key_id, policy, ..Default::default() }))?;
     Ok(())
 }
 

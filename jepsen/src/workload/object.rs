@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::cluster::Cluster;
 use crate::cluster::key_store::STORE_PIN;
 use crate::history::Outcome;
+use crate::judge::use_counts::{USES_MAX, counting_policy};
 use crate::model::{Op, Output, is_device_failure};
 
 pub(super) struct Object {
@@ -38,8 +39,8 @@ impl Object {
             template.custom_key_store_id = connect_new_store(admin, store).await?;
         }
         let mut keys = Vec::new();
-        for alias in [alias.clone(), String::new()] {
-            let request = v1::CreateKeyRequest { alias, ..template.clone() };
+        for (alias, policy) in [(alias.clone(), counting_policy(USES_MAX)), Default::default()] {
+            let request = v1::CreateKeyRequest { alias, policy, ..template.clone() };
             keys.push(
                 admin.create_key(request).await?.value.key_metadata.context("no key")?.key_id,
             );

@@ -19,6 +19,7 @@ mod stand_in;
 mod step;
 mod transit_notes;
 mod unknown_versions;
+mod use_counts;
 mod wording;
 
 pub use across::warnings_before_write;
@@ -36,5 +37,6 @@ pub use service::{
 };
 pub use step::{Call, Step};
 pub use wording::{
-    check_json, check_text, decided_by_text, decision_json, decision_text, settings_text,
+    alerts_text, check_json, check_text, decided_by_text, decision_json, decision_text,
+    settings_text,
 };

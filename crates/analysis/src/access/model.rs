@@ -11,14 +11,14 @@ use std::{
 use conclave_audit::subject::{session_role, split_subject_name};
 use conclave_input::time::DAY_MS;
 use conclave_kms::{
-    DomainInfo,
+    Action, DomainInfo,
     access::{BuiltInRole, Facts, KeyFacts, Role, Settings, built_in_role, deny_meaning},
     any_environment,
     identity::is_own_grant,
 };
 use conclave_policy::{
     AccessRequest, ActionScope, ConditionKey, Context, Environment, Grant, IdentityPolicy, Outcome,
-    Policies, Policy, without_role_path,
+    Policies, Policy, Watch, without_role_path,
 };
 use conclave_proto::{
     audit::Entry,
@@ -213,6 +213,8 @@ pub struct Decision {
     pub values: Vec<(ConditionKey, Vec<String>)>,
     /// Only for a denial, and only from [`Model::explain`].
     pub explanation: String,
+    /// The limits and alerts that match an allowed check.
+    pub watches: Vec<Watch>,
 }
 
 /// Stands in for a role that the caller holds, but cannot read.
@@ -310,7 +312,7 @@ impl Model {
         self.keys.get(arn)
     }
 
-    fn decide(&self, check: &Check<'_>, explains: bool) -> Decision {
+    pub(super) fn decide(&self, check: &Check<'_>, explains: bool) -> Decision {
         let Check { entry, action, resource, .. } = *check;
         let key = self.keys.get(resource).filter(|_| action != "kms:CreateKey");
         let outsider = self.foreign_caller(entry).map(|account| DomainInfo {
@@ -347,6 +349,10 @@ impl Model {
             };
             return Decision { explanation, ..Decision::default() };
         };
+        if is_stopped(principal) && !is_open_to_suspended(action) {
+            let explanation = format!("The principal {} is suspended.", principal.name);
+            return Decision { explanation, ..Decision::default() };
+        }
         let mut roles = principal.roles.clone();
         roles.extend(entry.temporary_roles.iter().map(|role| role.name.clone()));
         let assumed = outsider.as_ref().and_then(|_| allow_key(resource));
@@ -395,9 +401,7 @@ impl Model {
         } else {
             facts.context(&read)
         };
-        for (key, values) in check.values.iter() {
-            context.insert(key.clone(), values.to_vec());
-        }
+        context.override_with(check.values);
         let mut grants = key.into_iter().flat_map(|key| &key.grants);
         let grant = grants.find(|grant| covers(grant, &request, &facts));
         let verdict = policies.evaluate(&request, &context, grant.map(|it| it.grant_id.as_str()));
@@ -405,6 +409,7 @@ impl Model {
         Decision {
             allowed,
             decided_by: verdict.decided_by,
+            watches: if allowed { policies.find_watches(&request, &context) } else { Vec::new() },
             values: read.into_iter().map(|key| (key.clone(), context.get(key).to_vec())).collect(),
             explanation: match explains && !allowed {
                 true => {
@@ -414,6 +419,15 @@ impl Model {
             },
         }
     }
+}
+
+/// Whether a suspension is in force.
+pub(super) fn is_stopped(principal: &PrincipalInfo) -> bool {
+    principal.suspended_ms != 0 && !principal.is_suspension_overridden
+}
+
+fn is_open_to_suspended(action: &str) -> bool {
+    Action::OPEN_TO_SUSPENDED_PRINCIPALS.iter().any(|open| open.policy_name() == action)
 }
 
 /// Whether a grant allows the request.

@@ -2,6 +2,7 @@
 //!
 //! A decision reads the settings, the caller's principal and roles, and the key. A request for
 //! which the plan changes none of these gets the same decision twice, and needs no replay.
+//! A limit is the exception, because its count depends on all earlier requests, in their order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,6 +24,8 @@ const SEARCHES_MAX: usize = 32;
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Reach {
     settings: bool,
+    /// Whether a changed key, role or principal has a limit or an alert, before or after the change.
+    pub(super) has_watches: bool,
     /// ARNs.
     pub(super) keys: BTreeSet<String>,
     /// The changed principals, and the holders of `roles`.
@@ -57,10 +60,17 @@ impl Reach {
         // A new key has no past requests.
         let keys = (current.keys.iter())
             .filter(|(arn, old)| planned.keys.get(*arn).is_none_or(|new| !decide_alike(old, new)));
+        let keys: BTreeSet<String> = keys.map(|(arn, _)| arn.clone()).collect();
+        let principals: BTreeSet<String> = principals.map(|(name, _)| name.clone()).collect();
+        let has_watches = [current, planned].into_iter().any(|model| {
+            let held = principals.iter().filter_map(|name| model.principals.get(name));
+            has_watches(model, roles.iter().chain(held.flat_map(|it| &it.roles)), keys.iter())
+        });
         Self {
             settings: current.settings.info() != planned.settings.info(),
-            keys: keys.map(|(arn, _)| arn.clone()).collect(),
-            principals: principals.map(|(name, _)| name.clone()).collect(),
+            has_watches,
+            keys,
+            principals,
             trusted_roles: current
                 .trusts
                 .keys()
@@ -74,6 +84,7 @@ impl Reach {
     /// Whether the plan can change the decision for `entry`.
     pub(super) fn includes(&self, entry: &Entry) -> bool {
         self.settings
+            || self.has_watches
             || self.principals.contains(&entry.principal)
             || entry.temporary_roles.iter().any(|role| self.roles.contains(&role.name))
             || session_role(entry).is_some_and(|role| self.trusted_roles.contains(role))
@@ -89,7 +100,11 @@ impl Reach {
         if !self.roles.is_empty() {
             selections.push(Selection::TemporaryRoles);
         }
-        if self.settings || !self.trusted_roles.is_empty() || selections.len() > SEARCHES_MAX {
+        if self.settings
+            || self.has_watches
+            || !self.trusted_roles.is_empty()
+            || selections.len() > SEARCHES_MAX
+        {
             vec![Selection::All]
         } else {
             selections
@@ -122,6 +137,18 @@ impl Selection {
             Self::TemporaryRoles => !entry.temporary_roles.is_empty(),
         }
     }
+}
+
+/// Whether one of these roles or keys has a limit or an alert.
+pub(super) fn has_watches<'a>(
+    model: &Model,
+    roles: impl Iterator<Item = &'a String>,
+    keys: impl Iterator<Item = &'a String>,
+) -> bool {
+    let owners = roles.filter_map(|it| model.roles.get(it)).flat_map(|it| it.identity_policies());
+    let of_keys = keys.filter_map(|arn| model.keys.get(arn)).map(|key| &*key.policy);
+    let mut policies = owners.map(|owner| owner.policy).chain(of_keys);
+    policies.any(|policy| policy.has_alerts() || policy.use_limits().next().is_some())
 }
 
 /// The parts of a principal that a decision reads.

@@ -3,6 +3,7 @@
 //! Each request is decided twice: with the current configuration, and with the configuration after
 //! `apply`. The past outcome is not the baseline, because earlier changes are not the files' fault.
 //! For the same reason, both decisions use the current feature level, also for an older entry.
+//! Each configuration counts the uses against its own limits, from the start of the period.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +20,9 @@ use serde_json::{Value, json};
 
 use super::{
     model::{Check, Key, Model},
-    reach::{Reach, Selection},
+    reach::{Reach, Selection, has_watches},
     unknown_versions::{UnknownVersions, find_check_without_version},
+    use_counts::{Denial, UseCounts, WatchReport},
 };
 use crate::text::{escaped, indented, key_id, utc};
 
@@ -29,6 +31,8 @@ use crate::text::{escaped, indented, key_id, utc};
 pub struct ReplayReport {
     replayed: u64,
     flips: BTreeMap<Group, Flip>,
+    /// The limits and alerts after the change.
+    watches: Vec<WatchReport>,
     /// The requests for these keys were not replayed.
     unreadable_keys: BTreeSet<String>,
     /// Reasons why the log lacks requests of the period.
@@ -65,6 +69,8 @@ struct Example {
     entry: Entry,
     /// The position of the deciding check in the entry.
     check: usize,
+    /// The count of the limit that denies the request after the change, if any.
+    values: Context,
 }
 
 /// A fold over past requests.
@@ -73,6 +79,8 @@ pub struct Replay {
     selections: Vec<Selection>,
     current: Model,
     planned: Model,
+    current_counts: UseCounts,
+    planned_counts: UseCounts,
     /// Also the keys that are gone or unreadable.
     seen_keys: BTreeSet<String>,
     examples: BTreeMap<Group, Example>,
@@ -90,13 +98,17 @@ pub struct ReplayJson {
     replayed: u64,
     broken: u64,
     flips: Vec<Flip>,
+    limits: Vec<WatchReport>,
     unreadable_keys: BTreeSet<String>,
     warnings: Vec<String>,
 }
 
 impl Replay {
-    /// Compares two configurations.
-    pub fn new(current: Model, planned: Model) -> Self {
+    /// Compares two configurations, as they will be once all suspended principals are back.
+    pub fn new(mut current: Model, mut planned: Model) -> Self {
+        for principal in current.principals.values_mut().chain(planned.principals.values_mut()) {
+            principal.suspended_ms = 0;
+        }
         let reach = Reach::between(&current, &planned);
         let (selections, seen_keys) = (reach.selections(), current.keys.keys().cloned().collect());
         Self {
@@ -104,6 +116,8 @@ impl Replay {
             selections,
             current,
             planned,
+            current_counts: UseCounts::default(),
+            planned_counts: UseCounts::default(),
             seen_keys,
             examples: BTreeMap::new(),
             repeats: RepeatDetector::default(),
@@ -111,6 +125,14 @@ impl Replay {
             unknown_versions: UnknownVersions::default(),
             report: ReplayReport::default(),
         }
+    }
+
+    /// Also reports on the limits and alerts that the change leaves alone, so that people can tune them.
+    pub fn with_all_limits(mut self) -> Self {
+        let (roles, keys) = (self.planned.roles.keys(), self.planned.keys.keys());
+        self.reach.has_watches |= has_watches(&self.planned, roles, keys);
+        self.selections = self.reach.selections();
+        self
     }
 
     /// Searches that together find every entry that [`Self::includes`].
@@ -214,12 +236,20 @@ impl Replay {
         {
             self.unknown_versions.add(&entry, past);
         }
-        let first_denial = |model: &Model| {
-            entry.checks.iter().position(|past| !with_check(&entry, past, |it| model.allows(it)))
+        let first_denial = |model: &Model, counts: &mut UseCounts| {
+            let decide =
+                |past: &AccessCheck| with_check(&entry, past, |it| model.decide(it, false));
+            match self.reach.has_watches {
+                true => counts.decide(&entry, decide),
+                // The searches find only a part of the uses, so nothing can be counted.
+                false => UseCounts::default().decide(&entry, decide),
+            }
         };
-        let (allowed, check) = match (first_denial(&self.current), first_denial(&self.planned)) {
-            (None, Some(check)) => (false, check),
-            (Some(check), None) => (true, check),
+        let before = first_denial(&self.current, &mut self.current_counts);
+        let after = first_denial(&self.planned, &mut self.planned_counts);
+        let (allowed, Denial { check, values }) = match (before, after) {
+            (None, Some(denial)) => (false, denial),
+            (Some(denial), None) => (true, Denial { values: Context::default(), ..denial }),
             _ => return,
         };
         let past = &entry.checks[check];
@@ -233,15 +263,23 @@ impl Replay {
         }
         let rank = (is_success, index);
         if self.examples.get(&group).is_none_or(|example| example.rank < rank) {
-            self.examples.insert(group, Example { rank, entry, check });
+            self.examples.insert(group, Example { rank, entry, check, values });
         }
     }
 
     /// Explains only one request of each group, because an explanation costs many evaluations.
     pub fn finish(self) -> ReplayReport {
         let Self {
-            planned, examples, repeats, across_accounts, unknown_versions, mut report, ..
+            planned,
+            planned_counts,
+            examples,
+            repeats,
+            across_accounts,
+            unknown_versions,
+            mut report,
+            ..
         } = self;
+        report.watches = planned_counts.into_reports();
         report.warnings.extend(unknown_versions.into_warnings());
         report.warnings.extend(repeats.note());
         report.warnings.extend((across_accounts > 0).then(|| {
@@ -249,11 +287,13 @@ impl Replay {
                 "{across_accounts} of the requests crossed accounts, and were replayed only against this account's policies, without the other side's tags and key properties"
             )
         }));
-        for (flip, Example { entry, check, .. }) in
+        for (flip, Example { entry, check, values, .. }) in
             report.flips.values_mut().zip(examples.into_values())
         {
             let past = &entry.checks[check];
-            let decision = with_check(&entry, past, |check| planned.explain(check));
+            let decision = with_check(&entry, past, |check| {
+                planned.explain(&Check { values: &values, ..*check })
+            });
             let key = planned.keys.get(&past.resource);
             *flip = Flip {
                 action: past.action.clone(),
@@ -318,6 +358,7 @@ impl ReplayReport {
             replayed: self.replayed,
             broken: self.broken(),
             flips: self.flips.values().cloned().collect(),
+            limits: self.watches.clone(),
             unreadable_keys: self.unreadable_keys.clone(),
             warnings: self.warnings.clone(),
         }
@@ -345,6 +386,7 @@ impl ReplayReport {
                 indented(&details)
             );
         }
+        text.extend(self.watches.iter().map(|watch| watch.to_text() + "\n"));
         for arn in &self.unreadable_keys {
             text += &format!(
                 "warning: you may not read {}, so the key's requests were not replayed.\n",

@@ -1,6 +1,8 @@
 //! Decisions and settings, as text and as JSON.
 
 use conclave_audit::accounts::{caller_account, key_account};
+use conclave_audit::alerts::alerts_of;
+use conclave_audit::parameters::{CALLER_REASON, parameter};
 use conclave_proto::audit::{AccessCheck, ConditionValue, Entry};
 use conclave_proto::v1::{AccessSettings, Schedule};
 use serde_json::{Value, json};
@@ -44,8 +46,17 @@ pub fn decision_text(entry: &Entry, reader: &CallerAccount) -> String {
         ),
         ("outcome", format!("{} {reason}", outcome(entry)).trim_end().to_owned()),
     ]);
+    let claim =
+        parameter(entry, CALLER_REASON).map(|text| format!("the caller says: {}\n", escaped(text)));
     head + &entry.checks.iter().map(describe).collect::<String>()
         + &decided_by_text(&entry.decided_by)
+        + &alerts_text(alerts_of(entry))
+        + &claim.unwrap_or_default()
+}
+
+/// A line for each statement that raises an alert.
+pub fn alerts_text<'a>(statements: impl Iterator<Item = &'a str>) -> String {
+    statements.map(|name| format!("alert: {}\n", escaped(name))).collect()
 }
 
 /// Like [`decision_text`], for scripts.
@@ -60,6 +71,8 @@ pub fn decision_json(entry: &Entry) -> Value {
         "reason": entry.reason,
         "checks": entry.checks.iter().map(check_json).collect::<Value>(),
         "decided_by": entry.decided_by,
+        "alerts": alerts_of(entry).collect::<Value>(),
+        "caller_reason": parameter(entry, CALLER_REASON),
     });
     if let Some(id) = caller_account(entry) {
         json["caller_account"] = json!(id);

@@ -31,6 +31,7 @@ pub enum Concern {
     NoRestart,
     Recovery,
     Suspension,
+    SuspendedPrincipal,
     OnePersonEnrolment,
     OnePersonCa,
     OnePersonTrusts,
@@ -65,6 +66,7 @@ impl Concern {
             Self::NoRestart => ("The cluster may not open after a restart", title::BACKUPS),
             Self::Recovery => ("A recovery or a restore may have undone changes", title::CUSTODY),
             Self::Suspension => ("An account was suspended", title::CHANGES),
+            Self::SuspendedPrincipal => ("A principal was suspended", title::CHANGES),
             Self::OnePersonEnrolment => ("One person has enrolled a principal", title::CHANGES),
             Self::OnePersonCa => {
                 ("The issuing CA was enabled for enrolments by one person", title::CHANGES)
@@ -146,6 +148,7 @@ impl Concern {
             A::SetPrincipalRoles if entry.resources.iter().any(is_about_caller) => Self::OwnRoles,
             A::RequestRole => Self::TemporaryRole,
             A::SuspendAccount => Self::Suspension,
+            A::SuspendPrincipal => Self::SuspendedPrincipal,
             A::RevokeCertificate => Self::Revocation,
             A::ImportKeyMaterial | A::ImportTransitKey | A::ReplicateKey => Self::MaterialOutside,
             A::ScheduleKeyDeletion

@@ -38,7 +38,7 @@ pub fn find_standstill(status: &StatusResponse) -> Option<Problem> {
     let ahead_ms = cluster_ms.saturating_sub(clocks[clocks.len().checked_sub(1)? / 2]);
     (ahead_ms > OFFSET_MS_MAX).then(|| {
         let message = format!(
-            "the cluster time stands still at {}, {} s ahead of the nodes' clocks: nothing expires, and access keys may fail",
+            "the cluster time stands still at {}, {} s ahead of the nodes' clocks: nothing expires, limits on uses free no allowance, and access keys may fail",
             utc(cluster_ms),
             ahead_ms / 1000
         );

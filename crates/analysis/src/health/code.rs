@@ -78,6 +78,7 @@ codes! {
     PolicyIneffective = "policy-ineffective",
     EnrolmentRuleMissing = "enrolment-rule-missing",
     AccountSuspended = "account-suspended",
+    PrincipalSuspended = "principal-suspended",
     QuotaNearlyUsed = "quota-nearly-used",
     SecondPersonMissing = "second-person-missing",
     AccessKeyExpiry = "access-key-expiry",

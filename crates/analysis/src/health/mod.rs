@@ -32,7 +32,7 @@ pub use choices::{Choice, find_choices};
 pub use clocks::{describe_clock_offset, find_standstill};
 pub use code::Code;
 pub use domain_id::check_domain_id;
-pub use people::{check_second_person, find_sole_operator};
+pub use people::{check_second_person, check_suspension, find_sole_operator};
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{

@@ -7,6 +7,7 @@ use conclave_proto::v1::{CertificateInfo, PrincipalInfo};
 use super::choices::Choice;
 use super::code::Code;
 use super::problem::Problem;
+use crate::text::utc;
 
 /// Warns unless the account has an operator and a second person. A principal does not count if all
 /// its certificates in the `inventory` are revoked or have expired.
@@ -39,6 +40,17 @@ pub fn check_second_person<'a>(
     };
     let message = format!("{state}, so nothing that needs two people can be done");
     Some(Problem::warning(Code::SecondPersonMissing, "", message, next_step))
+}
+
+/// Warns of a suspension, which is meant for the time of an incident, and says if it stops an approver.
+pub fn check_suspension(principal: &PrincipalInfo, approvers: &[String]) -> Option<Problem> {
+    let PrincipalInfo { name, suspended_ms, .. } = principal;
+    (*suspended_ms != 0).then(|| {
+        let effect = if approvers.contains(name) { ", and so cannot act as an approver" } else { "" };
+        let message = format!("{name} has been suspended since {}{effect}", utc(*suspended_ms));
+        let next_step = "once its credentials are safe, an operator runs `conclave principal resume`; otherwise remove the principal";
+        Problem::warning(Code::PrincipalSuspended, name, message, next_step)
+    })
 }
 
 /// The choice of a first account in which one operator is the only marked person, while a single

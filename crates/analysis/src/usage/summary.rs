@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use conclave_audit::accounts::caller_account;
-use conclave_audit::action::Class;
+use conclave_audit::action::{AuditAction, Class};
+use conclave_audit::alerts::alerts_of;
 use conclave_audit::archive::network;
 use conclave_audit::repeats::RepeatDetector;
 use conclave_audit::subject::session_role;
@@ -28,6 +29,8 @@ pub struct Usage {
     pub(super) tallies: BTreeMap<Group, Tally>,
     /// By principal and day. Unlike in `tallies`, a request with two keys counts once.
     pub(super) days: BTreeMap<(Arc<str>, u64), Activity>,
+    /// By day, principal and statement.
+    pub(super) alerts: BTreeMap<(u64, Arc<str>, Arc<str>), Alerts>,
     /// The last request that a right has allowed, by right and principal.
     rights: BTreeMap<(Arc<str>, Arc<str>), u64>,
     pub(super) start_ms: Option<u64>,
@@ -54,11 +57,23 @@ pub(super) struct Tally {
 /// A day of a principal.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Activity {
+    /// Without the re-encryptions, whose rare bursts would hide a theft for weeks.
     pub(super) decryptions: u64,
+    pub(super) re_encryptions: u64,
+    /// Including MACs.
+    pub(super) signatures: u64,
     pub(super) denials: u64,
-    /// The repeats of these decryptions and denials.
+    /// The repeats of all these requests.
     pub(super) repeats: u64,
     pub(super) networks: BTreeSet<IpAddr>,
+}
+
+/// The entries of a principal and a day in which a statement has raised an alert.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Alerts {
+    pub(super) entries: u64,
+    /// ARNs.
+    pub(super) keys: BTreeSet<Arc<str>>,
 }
 
 /// A selection of rows.
@@ -111,6 +126,13 @@ impl Usage {
         let named = entry.resources.iter().chain(entry.checks.iter().map(|check| &check.resource));
         let is_key = |arn: &&str| arn.starts_with("arn:aws:kms:") && arn.contains(":key/");
         let mut keys: BTreeSet<&str> = named.map(String::as_str).filter(is_key).collect();
+        for statement in alerts_of(entry) {
+            let keys: Vec<_> = keys.iter().map(|arn| self.intern(arn)).collect();
+            let place = (day, principal.clone(), self.intern(statement));
+            let alerts = self.alerts.entry(place).or_default();
+            alerts.entries += entries;
+            alerts.keys.extend(keys);
+        }
         if keys.is_empty() {
             keys.insert("");
         }
@@ -124,12 +146,18 @@ impl Usage {
             tally.last_ms = tally.last_ms.max(entry.time_ms);
         }
         let activity = self.days.entry((principal.clone(), day)).or_default();
-        let decrypts =
-            Class::of(&entry.action) == Class::Decrypts && entry.outcome() == Outcome::Success;
         let is_denied = entry.outcome() == Outcome::Denied;
-        activity.decryptions += u64::from(decrypts) * count;
-        activity.denials += u64::from(is_denied) * count;
-        activity.repeats += u64::from(decrypts || is_denied) * repeats;
+        let sum = match AuditAction::of(entry) {
+            _ if is_denied => Some(&mut activity.denials),
+            _ if entry.outcome() != Outcome::Success => None,
+            Some(AuditAction::ReEncrypt) => Some(&mut activity.re_encryptions),
+            Some(AuditAction::Sign | AuditAction::GenerateMac) => Some(&mut activity.signatures),
+            _ => (Class::of(&entry.action) == Class::Decrypts).then_some(&mut activity.decryptions),
+        };
+        if let Some(sum) = sum {
+            *sum += count;
+            activity.repeats += repeats;
+        }
         // Without a check, the caller may only have claimed the name.
         if !entry.checks.is_empty() {
             activity.networks.extend(network(&entry.source_address));

@@ -24,7 +24,7 @@ const NEW_KEY_DAYS: u64 = 7;
 const HABIT_DAYS: usize = 4;
 /// A jump exceeds the busiest day of the baseline by this factor, and by a margin.
 const JUMP_FACTOR: u64 = 3;
-const DECRYPTIONS_MARGIN: u64 = 100;
+const USES_MARGIN: u64 = 100;
 const DENIALS_MARGIN: u64 = 20;
 /// A failover repeats the requests in flight, so one repeat for so many requests is no jump.
 const REQUESTS_PER_USUAL_REPEAT: u64 = 10;
@@ -43,16 +43,21 @@ pub enum UnusualKind {
     DecryptionJump,
     DenialJump,
     RepeatJump,
+    SignatureJump,
+    /// A statement of a policy has raised an alert. This needs no baseline.
+    Alert,
 }
 
 impl UnusualKind {
     /// Every rule.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
         Self::FirstUse,
         Self::NewNetwork,
         Self::DecryptionJump,
         Self::DenialJump,
         Self::RepeatJump,
+        Self::SignatureJump,
+        Self::Alert,
     ];
 
     /// The name in tables, JSON and metrics.
@@ -63,6 +68,8 @@ impl UnusualKind {
             Self::DecryptionJump => "decryption-jump",
             Self::DenialJump => "denial-jump",
             Self::RepeatJump => "repeat-jump",
+            Self::SignatureJump => "signature-jump",
+            Self::Alert => "alert",
         }
     }
 }
@@ -77,6 +84,7 @@ pub struct UnusualFinding {
     /// The ARNs of the keys, or the networks. Empty for a jump.
     pub subjects: Vec<String>,
     pub observed: String,
+    /// For an alert, the statement.
     pub compared_with: String,
 }
 
@@ -107,7 +115,7 @@ pub fn unusual_use(usage: &Usage, since_ms: u64, now_ms: u64) -> UnusualUse {
     for ((principal, day), activity) in &usage.days {
         visits.extend(activity.networks.iter().map(|network| (*network, *day, &**principal)));
     }
-    let mut findings = Vec::new();
+    let mut findings = find_alerts(usage, first);
     // No upper limit, because the cluster's clock may be ahead.
     for ((principal, day), activity) in
         usage.days.iter().filter(|((_, day), _)| *day >= first_judged)
@@ -119,12 +127,14 @@ pub fn unusual_use(usage: &Usage, since_ms: u64, now_ms: u64) -> UnusualUse {
         let first_use = comparison.first_use(&first_uses, &teams);
         // A newcomer's first day is a single event.
         if first_use.is_none() || !comparison.baseline.is_empty() {
-            findings.extend(comparison.jump(
-                UnusualKind::DecryptionJump,
-                "decryptions",
-                DECRYPTIONS_MARGIN,
-                |it| it.decryptions,
-            ));
+            let jump = |kind, noun, count| comparison.jump(kind, noun, USES_MARGIN, count);
+            findings.extend(jump(UnusualKind::DecryptionJump, "decryptions", |it| it.decryptions));
+            findings.extend(jump(UnusualKind::DecryptionJump, "re-encryptions", |it| {
+                it.re_encryptions
+            }));
+            findings.extend(jump(UnusualKind::SignatureJump, "signatures and MACs", |it| {
+                it.signatures
+            }));
         }
         findings.extend(first_use);
         findings.extend(comparison.new_network(&visits));
@@ -134,11 +144,14 @@ pub fn unusual_use(usage: &Usage, since_ms: u64, now_ms: u64) -> UnusualUse {
             DENIALS_MARGIN,
             |it| it.denials,
         ));
-        // Otherwise a caller could stay below both limits by marking new requests as retries.
-        if activity.repeats * REQUESTS_PER_USUAL_REPEAT > activity.decryptions + activity.denials {
+        // Otherwise a caller could stay below these limits by marking new requests as retries.
+        let Activity { decryptions, re_encryptions, signatures, denials, .. } = activity;
+        if activity.repeats * REQUESTS_PER_USUAL_REPEAT
+            > decryptions + re_encryptions + signatures + denials
+        {
             findings.extend(comparison.jump(
                 UnusualKind::RepeatJump,
-                "repeats of decryptions or denials",
+                "repeats of decryptions, signatures or denials",
                 DENIALS_MARGIN,
                 |it| it.repeats,
             ));
@@ -171,6 +184,29 @@ impl UnusualUse {
         )
         .with_notes(&self.notes)
     }
+}
+
+fn find_alerts(usage: &Usage, first_day: u64) -> Vec<UnusualFinding> {
+    let mut findings = Vec::new();
+    for ((day, principal, statement), alerts) in
+        usage.alerts.iter().filter(|it| it.0.0 >= first_day)
+    {
+        let ids: Vec<String> = alerts.keys.iter().map(|arn| key_id(arn).to_owned()).collect();
+        let keys = if ids.is_empty() { String::new() } else { format!(" for {}", list(&ids)) };
+        findings.push(UnusualFinding {
+            day: date(day * DAY_MS),
+            kind: UnusualKind::Alert,
+            principal: principal.to_string(),
+            subjects: alerts.keys.iter().map(ToString::to_string).collect(),
+            observed: format!(
+                "{} request{}{keys}",
+                alerts.entries,
+                if alerts.entries == 1 { "" } else { "s" }
+            ),
+            compared_with: statement.to_string(),
+        });
+    }
+    findings
 }
 
 /// Each network, with the days and the principals of its requests.

@@ -25,4 +25,5 @@ mod services;
 mod summaries;
 mod teams;
 mod usage;
+mod use_limits;
 mod versions;

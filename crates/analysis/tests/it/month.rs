@@ -112,6 +112,7 @@ impl Month {
                 (denied(decryption(day, &person, &key, OFFICE)), 40 + self.dice.below(60))
             }
             UnusualKind::RepeatJump => unreachable!("a scripted month has no request ids"),
+            UnusualKind::SignatureJump | UnusualKind::Alert => unreachable!("see `use_limits.rs`"),
         };
         self.send(&entry, count);
         (date(entry.time_ms), kind, entry.principal)

@@ -19,7 +19,7 @@ pub struct AgentApi<S>(pub Arc<S>);
 #[tonic::async_trait]
 impl<S: KeyService> Aws for AgentApi<S> {
     async fn call(&self, request: Request<AwsRequest>) -> Result<Response<AwsResponse>, Status> {
-        let meta = CallMeta::parse(request.metadata())?.with_sdk(request.get_ref());
+        let meta = CallMeta::parse(request.metadata())?.with_sdk(request.get_ref())?;
         let caller = caller_of(&client_of(&request)?, &meta);
         let ResponseBody { body, revision, is_unsaved } =
             execute_aws_request(&*self.0, &caller, &meta, request.into_inner()).await?;

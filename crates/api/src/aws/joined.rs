@@ -112,6 +112,7 @@ impl JoinedCalls<'_> {
             retry_of: meta.retry_of(),
             request_id: meta.request_id,
             user_agent: meta.user_agent.or_else(|| self.caller.user_agent.clone()),
+            reason: meta.reason.or_else(|| self.caller.reason.clone()),
             ..self.caller.clone()
         };
         let executed = service.execute_joined(&caller, meta.age, request, index + 1 == len).await?;
@@ -153,7 +154,7 @@ impl CheckedCall {
         let not_joinable = || invalid("this node cannot join the operation; send a single call");
         let call = JoinedCall::decode(encoded).map_err(malformed)?;
         let request_id = RequestId::parse(&call.request_id)?;
-        let meta = CallMeta { request_id, age, user_agent: None };
+        let meta = CallMeta { request_id, age, user_agent: None, reason: None };
         if call.method != AWS_METHOD {
             let codecs = find_codecs(&call.method).filter(|_| is_joinable(&call.method));
             let Codec { decode, encode } = codecs.ok_or_else(not_joinable)?.grpc;
@@ -163,7 +164,7 @@ impl CheckedCall {
         let aws = AwsRequest::decode(call.message.as_slice()).map_err(malformed)?;
         let codec = joinable_operation(&aws).and_then(|name| find_codecs(name)?.aws);
         let Codec { decode, encode } = codec.ok_or_else(not_joinable)?;
-        let meta = meta.with_sdk(&aws);
+        let meta = meta.with_sdk(&aws)?;
         Ok(Self { meta, aws_region: Some(aws.region), request: decode(aws.body.into()), encode })
     }
 

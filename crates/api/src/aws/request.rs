@@ -15,7 +15,7 @@ use conclave_proto::joined::TARGET_PREFIX;
 use conclave_proto::v1::{AwsRequest, GetCallerIdentityRequest};
 use conclave_transport::Connection;
 
-use crate::caller::{CallMeta, caller_of};
+use crate::caller::{CallMeta, caller_of, parse_reason};
 use crate::codec::{Codec, find_codecs, from_message, into_message};
 use crate::error::{ErrorKind, RequestError, revision_text};
 use crate::grpc::metadata::{ATTEMPT_AGE_MAX, require_client};
@@ -58,14 +58,16 @@ impl CallMeta {
     pub(super) fn of_sdk(exchange: &Exchange, request: &AwsRequest) -> Result<Self, RequestError> {
         let age = if request.is_retry { ATTEMPT_AGE_MAX } else { Default::default() };
         let request_id = RequestId::parse(&exchange.request_id)?;
-        Ok(Self { request_id, age, user_agent: sdk_user_agent(request) })
+        let reason = parse_reason(&request.reason)?;
+        Ok(Self { request_id, age, user_agent: sdk_user_agent(request), reason })
     }
 
     /// Adds what the SDK has told the agent.
-    pub(super) fn with_sdk(self, request: &AwsRequest) -> Self {
+    pub(super) fn with_sdk(self, request: &AwsRequest) -> Result<Self, RequestError> {
         // The agent has retried the SDK's earlier attempt too, before the SDK's own retries.
         let age = if request.is_retry { self.age + 2 * ATTEMPT_AGE_MAX } else { self.age };
-        Self { age, user_agent: sdk_user_agent(request).or(self.user_agent), ..self }
+        let reason = parse_reason(&request.reason)?.or(self.reason);
+        Ok(Self { age, user_agent: sdk_user_agent(request).or(self.user_agent), reason, ..self })
     }
 }
 

@@ -113,6 +113,7 @@ mod tests {
             resource: "*".to_owned(),
             hint: String::new(),
             approval_id: Some(std::array::from_fn(|position| position as u8)),
+            is_by_limit: false,
         };
         let status = Status::from(RequestError::from(refusal));
         let header = status.metadata().get("conclave-approval-id").unwrap();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use conclave_kms::params::RequestId;
 use conclave_pki::IdentityKind;
+use conclave_proto::REASON_HEADER;
 use conclave_store::Revision;
 use conclave_transport::Connection;
 use http::header::USER_AGENT;
@@ -15,7 +16,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
-use crate::caller::CallMeta;
+use crate::caller::{CallMeta, parse_reason};
 use crate::error::{
     ErrorKind, RequestError, invalid, outcome_unknown, permission_denied, revision_text,
     unavailable,
@@ -31,6 +32,7 @@ pub const REVISION: &str = "conclave-revision";
 // A name that is given as a text would be parsed at each use.
 static REQUEST_ID_NAME: HeaderName = HeaderName::from_static(REQUEST_ID);
 static ATTEMPT_AGE_NAME: HeaderName = HeaderName::from_static(ATTEMPT_AGE_MS);
+static REASON_NAME: HeaderName = HeaderName::from_static(REASON_HEADER);
 static REVISION_NAME: HeaderName = HeaderName::from_static(REVISION);
 
 /// The oldest retry to serve. Clients give up after 30 s.
@@ -64,7 +66,8 @@ impl CallMeta {
             },
         };
         let user_agent = headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
-        Ok(Self { request_id, age, user_agent: user_agent.map(Into::into) })
+        let reason = parse_reason(headers.get(&REASON_NAME).map_or(&[], HeaderValue::as_bytes))?;
+        Ok(Self { request_id, age, user_agent: user_agent.map(Into::into), reason })
     }
 }
 

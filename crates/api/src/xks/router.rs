@@ -132,6 +132,7 @@ async fn execute_call(
         request_id: call.request_id.unwrap_or_else(RequestId::random),
         age: Duration::ZERO,
         user_agent: signed.user_agent.map(Arc::from),
+        reason: None,
     };
     let caller = signed.signer.into_caller(connection.remote, &meta);
     match service.execute(&caller, meta.age, call.request).await {

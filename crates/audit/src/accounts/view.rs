@@ -9,10 +9,12 @@ use super::{
     replace_resource,
 };
 use crate::action::AuditAction;
+use crate::alerts::alerts_of_account;
 use crate::annotation::USER_AGENT;
 use crate::entry::VALUES_OMITTED;
 use crate::parameters::{
-    ACCOUNT, ALL_ACCOUNTS, CALLER_ACCOUNT, PROXY_ADDRESS, Step, TOKEN_APPROVERS, UNSHARED_KEY,
+    ACCOUNT, ALERT, ALL_ACCOUNTS, CALLER_ACCOUNT, CALLER_REASON, PROXY_ADDRESS, Step,
+    TOKEN_APPROVERS, UNSHARED_KEY,
 };
 use crate::rejected;
 use crate::subject::SESSION_NAME;
@@ -23,7 +25,8 @@ pub const OTHER_ACCOUNT: &str = "other-account";
 /// The starts of the reasons in `decided_by` that belong to a key.
 const KEY_REASONS: [&str; 2] = ["key-policy#", "grant:"];
 /// The parameters that describe the caller, and not the request.
-const CALLER_PARAMETERS: [&str; 4] = [CALLER_ACCOUNT, PROXY_ADDRESS, SESSION_NAME, USER_AGENT];
+const CALLER_PARAMETERS: [&str; 6] =
+    [ALERT, CALLER_ACCOUNT, CALLER_REASON, PROXY_ADDRESS, SESSION_NAME, USER_AGENT];
 const NOT_SHARED: &str = "The key does not exist, or is not shared with the caller: the key policy \
     or a grant must name the caller, and a role of the caller must name this account.";
 
@@ -80,6 +83,10 @@ impl AccountView {
         }
         if has_foreign_check {
             entry.decided_by = keep_reasons(&entry.decided_by, |reason| !is_key_reason(reason));
+            if let Some(at) = entry.parameters.iter().position(|pair| pair.name == ALERT) {
+                let own = alerts_of_account(&entry, None);
+                entry.parameters.splice(at..=at, own);
+            }
         }
         entry
     }
@@ -167,6 +174,7 @@ impl AccountView {
         if !is_by_node {
             let value = caller_account.to_owned();
             shown.parameters.push(Pair { name: CALLER_ACCOUNT.to_owned(), value });
+            shown.parameters.extend(alerts_of_account(entry, Some(&self.account)));
             shown.parameters.sort_by(|a, b| a.name.cmp(&b.name));
         }
         shown

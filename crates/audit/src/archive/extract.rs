@@ -15,7 +15,7 @@ use super::request_queue::{Request, RequestQueue};
 use super::{ArchiveDefect, HOUR_MS};
 use crate::action::{AuditAction, Class};
 use crate::export::DecryptedEntry;
-use crate::parameters::{ACCOUNT, CALLER_ACCOUNT};
+use crate::parameters::{ACCOUNT, ALERT, CALLER_ACCOUNT};
 use crate::repeats::{REQUESTS_MAX, RepeatDetector, WINDOW_MS};
 use crate::subject::session_role;
 
@@ -202,8 +202,7 @@ fn may_change_holders(action: AuditAction) -> bool {
 /// the start of the day.
 fn to_pattern(entry: &Entry) -> Entry {
     const DAY_MS: u64 = 24 * HOUR_MS;
-    let accounts =
-        entry.parameters.iter().filter(|it| it.name == CALLER_ACCOUNT || it.name == ACCOUNT);
+    let is_read = |pair: &&Pair| [CALLER_ACCOUNT, ACCOUNT, ALERT].contains(&pair.name.as_str());
     let resource_of = |check: &AccessCheck| AccessCheck {
         resource: check.resource.clone(),
         ..AccessCheck::default()
@@ -217,7 +216,7 @@ fn to_pattern(entry: &Entry) -> Entry {
         source_address: site.unwrap_or_default(),
         action: entry.action.clone(),
         resources: entry.resources.clone(),
-        parameters: accounts.cloned().collect(),
+        parameters: entry.parameters.iter().filter(is_read).cloned().collect(),
         outcome: entry.outcome,
         decided_by: entry.decided_by.clone(),
         roles: Vec::from_iter(session_role(entry).map(str::to_owned)),

@@ -7,6 +7,7 @@ use conclave_proto::audit::{Entry, Outcome};
 use super::terms::Term;
 use crate::accounts::{caller_account, concerns};
 use crate::action::{ActionName, AuditAction};
+use crate::alerts::alerts_of;
 use crate::parameters::ALL_ACCOUNTS;
 
 /// The limit for `more_resources` in a request: above the number of a key's aliases.
@@ -33,6 +34,8 @@ pub struct Query {
     pub outcome: Option<Outcome>,
     /// Only requests for a temporary role, and entries of callers with a temporary role.
     pub emergency: bool,
+    /// Only the entries with an alert.
+    pub alerts: bool,
     /// Only the entries that concern the further account with these 12 digits.
     pub further_account: Option<String>,
 }
@@ -63,6 +66,7 @@ impl Default for Query {
             resources: Vec::new(),
             outcome: None,
             emergency: false,
+            alerts: false,
             further_account: None,
         }
     }
@@ -82,6 +86,7 @@ impl Query {
             && (self.resources.is_empty() || self.resources.iter().any(|it| it.is_in(entry)))
             && self.outcome.is_none_or(|outcome| outcome == entry.outcome())
             && (!self.emergency || is_emergency)
+            && (!self.alerts || alerts_of(entry).next().is_some())
             && self.further_account.as_ref().is_none_or(|account| concerns(entry, account))
     }
 
@@ -104,6 +109,9 @@ impl Query {
             let recovery = Term::Action(RECOVER_DOMAIN.as_bytes());
             let for_all = Term::Account(ALL_ACCOUNTS.as_bytes());
             clauses.push(vec![Term::Account(account.as_bytes()), for_all, recovery]);
+        }
+        if self.alerts {
+            clauses.push(vec![Term::Alert]);
         }
         if self.emergency {
             clauses.push(vec![Term::TemporaryRole, Term::Action(REQUEST_ROLE.as_bytes())]);

@@ -7,7 +7,7 @@ use siphasher::sip::SipHasher13;
 
 use crate::accounts::key_account_bytes;
 use crate::packed::{is_packed, visit_packed};
-use crate::parameters::{ACCOUNT, CALLER_ACCOUNT};
+use crate::parameters::{ACCOUNT, ALERT, CALLER_ACCOUNT};
 use crate::wire::{FieldVisitor, Value, for_each_field};
 
 /// The first 32 bits of a term's SipHash. A collision only adds a block to a search: one block in
@@ -48,6 +48,7 @@ pub(super) enum Term<'a> {
     /// The account of a key, of an alias or of a further account's caller, or a changed account.
     /// The runs of older versions lack the term, so never ask for the first account.
     Account(&'a [u8]),
+    Alert,
 }
 
 /// Hashes terms under the domain's term key.
@@ -84,6 +85,7 @@ impl TermHasher<'_> {
                 hasher.write(id);
                 7
             }
+            Term::Alert => 8,
         };
         hasher.write(&[kind]);
         (hasher.finish() >> 32) as TermHash
@@ -130,7 +132,7 @@ impl<'a> TermSet<'a> {
             Term::Resource(name) => replace_text(&mut previous.resource, name),
             Term::Account(id) => replace_text(&mut previous.account, id),
             Term::Outcome(number) => previous.outcome.replace(number) == Some(number),
-            Term::Any | Term::RequestId(_) | Term::TemporaryRole => false,
+            Term::Any | Term::RequestId(_) | Term::TemporaryRole | Term::Alert => false,
         };
         if !is_repeated {
             self.hashes.push(self.hasher.hash(term));
@@ -225,6 +227,9 @@ impl<F: FnMut(Term<'_>)> FieldVisitor for TermPicker<F> {
             (Parent::Parameter { .. }, field::PAIR_NAME, Value::Bytes(name)) => {
                 let names_account = name == CALLER_ACCOUNT.as_bytes() || name == ACCOUNT.as_bytes();
                 self.parent = Parent::Parameter { names_account };
+                if name == ALERT.as_bytes() {
+                    visit(Term::Alert);
+                }
             }
             (Parent::Parameter { names_account: true }, field::PAIR_VALUE, Value::Bytes(id)) => {
                 visit(Term::Account(id));

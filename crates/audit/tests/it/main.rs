@@ -4,6 +4,7 @@
 
 mod access;
 mod accounts;
+mod alerts;
 mod archive;
 mod chain;
 mod cloudtrail;

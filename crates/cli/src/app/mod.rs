@@ -2,6 +2,7 @@
 
 pub(crate) mod audit_source;
 mod client_options;
+mod client_setup;
 mod destination;
 mod profiles;
 pub(crate) mod progress;
@@ -21,9 +22,8 @@ use std::{
 
 use conclave_audit::VerifierKey;
 use conclave_client::settings::{self, variables};
-use conclave_client::{Client, Endpoint, EndpointFailure, SessionConfig};
+use conclave_client::{Client, Endpoint, SessionConfig};
 use conclave_pki::{TlsFiles, TlsMaterial, TrustedCas, domain::DomainId};
-use conclave_proto::RefusalCause;
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
@@ -207,7 +207,7 @@ impl App {
                     .expect("the client has no certificate")
             }
         };
-        Ok(self.with_warnings(client))
+        Ok(self.set_up(client))
     }
 
     /// The fallback for a client with `files`. Profiles with common files would renew in turn.
@@ -220,7 +220,7 @@ impl App {
     /// A client that can only exchange a token for temporary credentials.
     pub(crate) fn login_client(&self) -> Result<Client, CliError> {
         let client = self.client_without_certificate(self.endpoints()?)?;
-        Ok(self.with_request_id(self.with_warnings(client)))
+        Ok(self.with_request_id(self.set_up(client)))
     }
 
     /// Whether the commands use temporary credentials.
@@ -252,19 +252,6 @@ impl App {
             recovery_file::attach(&client, path, Some(domain))?;
         }
         Ok(client)
-    }
-
-    fn with_warnings(&self, client: Client) -> Client {
-        let timeout = client.timeout();
-        let has_unsaved_change = Arc::clone(&self.has_unsaved_change);
-        let client =
-            client.on_unsaved_change(move || has_unsaved_change.store(true, Ordering::Relaxed));
-        // Scripts expect a single JSON object on stderr, and a step expects nodes to restart.
-        if self.output() == Format::Json || self.is_step {
-            return client;
-        }
-        let spinners = self.spinners.clone();
-        client.on_retryable_failure(move |failure| warn_once(&spinners, failure, timeout))
     }
 
     /// The id of the *domain* (one Raft group with its keys) from the profile or from
@@ -484,17 +471,4 @@ fn print(
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(CliError::Stdout(error)),
         _ => Ok(()),
     }
-}
-
-/// Prints the first failed attempt of the process, so that the user does not wait in silence.
-fn warn_once(spinners: &MultiProgress, failure: &EndpointFailure, timeout: Duration) {
-    static WARNED: Once = Once::new();
-    WARNED.call_once(|| {
-        let seconds = timeout.as_secs();
-        let warning = match failure.cause() {
-            Some(RefusalCause::KeyStoreFailing) => format!("warning: {failure}\nRetrying."),
-            _ => format!("warning: {failure}\nRetrying for up to {seconds} s (--timeout)."),
-        };
-        let _ = spinners.suspend(|| writeln!(stderr(), "{warning}"));
-    });
 }

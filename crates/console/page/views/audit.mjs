@@ -52,6 +52,17 @@ export function auditView(visit) {
     (values) => go(address("audit", { ...values, own_reads: chosen.own_reads })),
     FILTERS.map(([name, label, placeholder]) => field(label, input(name, { value: chosen[name], placeholder }))),
     field("Outcome", select("outcome", [["", "any"], "success", "denied", "refused"], chosen.outcome)),
+    field(
+      "Requests",
+      select(
+        "requests",
+        [
+          ["", "all"],
+          ["alerts", "with an alert"],
+        ],
+        chosen.requests,
+      ),
+    ),
     h("button.primary", {}, "Search"),
   );
   const tasks = h("div");
@@ -92,7 +103,7 @@ export async function entryList(visit, options, filters) {
         Principal: (entry) => [entry.principal, " ", entry.temporary_roles.length > 0 && badge("emergency", "bad")],
         Action: (entry) => entry.action,
         Outcome: (entry) => badge(entry.outcome),
-        "Resource and reason": (entry) => h("div.wrap", {}, resources(entry), reason(reader, entry)),
+        "Resource and reason": (entry) => h("div.wrap", {}, resources(entry), remarks(entry), reason(reader, entry)),
       },
       explainEmptyPage(filters, hidden),
     ),
@@ -144,6 +155,17 @@ function explainEmptyPage(filters, hidden) {
   return filters.request_id
     ? "No entry matches. A request without an entry has had no effect so far; check the result before you repeat it."
     : "No entry matches. Names must be whole, and a date means the start of its day.";
+}
+
+/**
+ * The statements that have raised an alert, and why the caller claims to have sent the request.
+ * @param {Entry} entry
+ */
+function remarks({ parameters }) {
+  return parameters.map(({ name, value }) => [
+    name === "Alert" && h("p.note", {}, badge("alert", "bad"), ` ${value}`),
+    name === "CallerReason" && h("p.note", {}, `The caller says: ${value}`),
+  ]);
 }
 
 /**

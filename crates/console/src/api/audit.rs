@@ -8,6 +8,7 @@ use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::text::key_id;
 use conclave_analysis::usage::{Usage, UsageFilter, UsageRow};
 use conclave_audit::action::{AuditAction, Class};
+use conclave_audit::alerts::alerts_of;
 use conclave_audit::parameters::Step;
 use conclave_audit::{Verifier, VerifierKey, export::Line, receipt::Receipt};
 use conclave_inspect::InspectError;
@@ -48,6 +49,16 @@ pub(super) struct ListRequest {
     /// `INDEX-TIME` of the first entry of the page.
     marker: String,
     own_reads: OwnReads,
+    requests: Requests,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(rename_all = "lowercase")]
+enum Requests {
+    #[default]
+    #[serde(alias = "")]
+    All,
+    Alerts,
 }
 
 /// Each look at a page adds reads of metadata, which would push all other entries off the page.
@@ -134,6 +145,7 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult<EntryPa
         resource: filters.resource.clone(),
         request_id: filters.request_id.clone(),
         outcome: filters.outcome.clone(),
+        alerts: filters.requests == Requests::Alerts,
         since_ms: parse_past_ms("Since", &filters.since)?.map_or(0, |time| *time.start()),
         // For a node, 0 means no end.
         until_ms: parse_past_ms("Until", &filters.until)?.map_or(0, |time| *time.end().max(&1)),
@@ -192,6 +204,7 @@ impl ListRequest {
             .option_unless_empty(if is_about_key { "key" } else { "resource" }, &self.resource)
             .option_unless_empty("request-id", &self.request_id)
             .option_unless_empty("outcome", &self.outcome)
+            .flag_if("alerts", self.requests == Requests::Alerts)
             .option_unless_empty("since", &self.since)
             .option_unless_empty("until", &self.until)
     }
@@ -209,7 +222,10 @@ fn only_looks(entry: &Entry) -> bool {
         Some(AuditAction::RunDrill) => Step::of(entry) == Some(Step::List),
         action => action.is_some_and(|action| action.class() == Class::Reads),
     };
-    reads_metadata && entry.outcome() == Outcome::Success && entry.temporary_roles.is_empty()
+    reads_metadata
+        && entry.outcome() == Outcome::Success
+        && entry.temporary_roles.is_empty()
+        && alerts_of(entry).next().is_none()
 }
 
 /// The present aliases of keys, by ARN, with one call and one audit entry. The result lacks

@@ -1,6 +1,8 @@
 //! The editor for the policy of a key or of a role.
 
-use conclave_analysis::access::{CheckedPolicy, Kinds, Manifest, Model, ReplayJson, check_policy};
+use conclave_analysis::access::{
+    CheckedPolicy, Kinds, Manifest, Model, Replay, ReplayJson, check_policy,
+};
 use conclave_analysis::text::{canonical, diff};
 use conclave_client::Client;
 use conclave_input::time::now_ms;
@@ -126,7 +128,7 @@ pub(super) async fn replay(
     };
     let planned = planned.map_err(CallError::invalid)?;
     let report = |progress| call.report(progress, None);
-    Ok(access::replay(&call.client().into(), current, planned, since_ms, &report)
+    Ok(access::replay(&call.client().into(), Replay::new(current, planned), since_ms, &report)
         .await?
         .summarize())
 }

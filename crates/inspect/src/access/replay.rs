@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_analysis::access::{Model, Replay, ReplayReport};
+use conclave_analysis::access::{Replay, ReplayReport};
 use conclave_client::Client;
 use conclave_proto::audit::Entry;
 
@@ -14,12 +14,10 @@ use crate::error::InspectError;
 /// Replays the requests since `since_ms` that `planned` can decide differently.
 pub async fn replay(
     source: &AuditSource,
-    current: Model,
-    planned: Model,
+    mut replay: Replay,
     since_ms: u64,
     mut on_progress: impl FnMut(SearchProgress),
 ) -> Result<ReplayReport, InspectError> {
-    let mut replay = Replay::new(current, planned);
     let searches = replay.searches(since_ms);
     for (number, request) in searches.iter().enumerate() {
         let mut search = Search::start(source, request.clone()).await?;

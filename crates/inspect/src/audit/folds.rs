@@ -93,7 +93,8 @@ pub async fn warn_of_lost_entries(
     }
     let filters = [principal, action, resource, outcome];
     // A listing of all entries shows the migration and the recoveries themselves.
-    if !found_nothing && !emergency && filters.iter().all(|text| text.is_empty()) {
+    if !found_nothing && !emergency && !request.alerts && filters.iter().all(|text| text.is_empty())
+    {
         return Ok(Vec::new());
     }
     // `MigrateDomain` follows `Init`.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use conclave_analysis::access::Model;
 use conclave_analysis::health::{
-    Choice, Code, Problem, check_access_keys, check_second_person, find_sole_operator,
+    Choice, Code, Problem, check_access_keys, check_second_person, check_suspension,
+    find_sole_operator,
 };
 use conclave_client::Client;
 use conclave_proto::CaState;
@@ -56,6 +57,8 @@ pub async fn check_policies(client: &Client) -> PolicyCheck {
         for principal in model.principals.values().filter(|_| has_limit) {
             problems.extend(check_access_keys(principal));
         }
+        let approvers = &model.settings.info().approvers;
+        problems.extend(model.principals.values().filter_map(|it| check_suspension(it, approvers)));
         if !model.known.principals {
             gaps.push("the other principals, which need conclave:ListPrincipals".to_owned());
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use conclave_audit::parameters::PROXY_ADDRESS;
 use conclave_crypto::Entropy;
 use conclave_pki::Identity;
-use conclave_proto::audit;
+use conclave_proto::{CallerReason, audit};
 use conclave_seal::Keyring;
 use conclave_store::View;
 
@@ -67,6 +67,8 @@ pub struct Caller {
     pub proxy_address: Option<SocketAddr>,
     /// The client's header `User-Agent`, which nothing verifies.
     pub user_agent: Option<Arc<str>>,
+    /// The client's header `conclave-reason`, which nothing verifies either.
+    pub reason: Option<CallerReason>,
     /// Chosen by the client and unchanged in retries. The node generates a missing id.
     pub request_id: RequestId,
     /// For a retry, the request id of the earlier attempt.
@@ -85,6 +87,7 @@ impl Caller {
             source_address: String::new(),
             proxy_address: None,
             user_agent: None,
+            reason: None,
             request_id: RequestId::random(),
             retry_of: None,
         }

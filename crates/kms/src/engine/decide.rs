@@ -12,10 +12,12 @@
 use conclave_crypto::Secret;
 
 use super::audit_fields::AccessTargets;
+use super::authorize::limits::Matches;
 use super::authorize::removals::record_removal;
 use super::authorize::session::check_session;
 use super::authorize::{
-    acts_as, authorize, check_access_key, check_certificate, deny_outside_first_account,
+    acts_as, authorize, check_access_key, check_certificate, check_suspension,
+    deny_outside_first_account,
 };
 use super::computation::Computation;
 use super::context::RequestContext;
@@ -187,9 +189,10 @@ fn admit_and_perform(
     {
         return Ok((Response::ManagedKeyCreated(create_managed_key(txn, planned)?), None));
     }
-    admit(txn, request, targets)?;
+    let matches = admit(txn, request, targets)?;
     let output = perform(txn, request)?;
     record_removal(txn, request.action())?;
+    matches.count(txn)?;
     Ok(output)
 }
 
@@ -204,12 +207,20 @@ fn identify(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<AccessTargets
         if request.action() != Action::AssumeRoleWithWebIdentity {
             txn.check_own_account(request.action())?;
         }
+        // The share holders' word counts for a suspended principal too.
+        if !matches!(request.kind, RequestKind::Approved(_)) {
+            check_suspension(txn, request.action())?;
+        }
     }
     Ok(targets)
 }
 
 /// Authorizes the request.
-fn admit(txn: &mut TxnBuilder<'_>, request: &Request, targets: AccessTargets) -> Result<(), Abort> {
+fn admit(
+    txn: &mut TxnBuilder<'_>,
+    request: &Request,
+    targets: AccessTargets,
+) -> Result<Matches, Abort> {
     let reason = match request.kind {
         RequestKind::Scheduled(_) => "schedule",
         RequestKind::Linked(_) => "link",
@@ -229,7 +240,7 @@ fn admit(txn: &mut TxnBuilder<'_>, request: &Request, targets: AccessTargets) ->
         _ => return authorize(txn, request, targets),
     };
     txn.entry.decided_by = vec![reason.to_owned()];
-    Ok(())
+    Ok(Matches::default())
 }
 
 fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutput, Abort> {

@@ -28,6 +28,8 @@ pub struct Plan {
     /// request at will, so the server may count the refusal instead of committing the body. The
     /// guards then prove nothing, and the view must be current.
     pub refuses_credential: bool,
+    /// The 12 digits of the account of each statement that raises an alert in the audit entry.
+    pub alerted_accounts: Vec<String>,
 }
 
 /// An internal error during a decision. The server logs the details and reports only an internal

@@ -17,6 +17,8 @@ pub(crate) enum Right {
     /// The permanent and the temporary roles of a principal.
     Roles,
     Mark,
+    /// That a principal is not suspended.
+    Activity,
     /// The certificates of a principal or a node, and a principal's access keys and second factor.
     Credentials,
     /// Of a key or a principal. Policies can test them.
@@ -45,6 +47,7 @@ impl Right {
             A::RequestTrustPlan => &[Self::Trusts, Self::Policies],
             A::SetPrincipalRoles | A::RequestRole => &[Self::Roles],
             A::SetPrincipalMark => &[Self::Mark],
+            A::ResumePrincipal => &[Self::Activity],
             A::CreateEnrolmentToken | A::IssueCertificate | A::CreateAccessKey | A::EnrollMfa => {
                 &[Self::Credentials]
             }
@@ -69,6 +72,7 @@ impl Right {
             A::UpdateRole => Self::Policies,
             A::SetPrincipalRoles | A::EndRole => Self::Roles,
             A::SetPrincipalMark => Self::Mark,
+            A::SuspendPrincipal => Self::Activity,
             A::RevokeCertificate | A::DeleteAccessKey | A::ResetMfa => Self::Credentials,
             A::SetPrincipalTags | A::TagResource | A::UntagResource => Self::Tags,
             // An approval to delete an alias names its key, and so fits no alias that comes later.
@@ -93,6 +97,7 @@ impl Right {
             Self::Policies => "policies",
             Self::Roles => "roles",
             Self::Mark => "mark",
+            Self::Activity => "activity",
             Self::Credentials => "credentials",
             Self::Tags => "tags",
             Self::Aliases => "aliases",

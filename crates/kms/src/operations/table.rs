@@ -61,6 +61,10 @@ macro_rules! operation_table {
             conclave SetPrincipalTags: write(principals::SetPrincipalTags::parse), scope Account, roles [Operator];
             conclave SetPrincipalMark: write(principals::SetPrincipalMark::parse),
                 scope Account, roles [Operator], since MarkedPeople;
+            conclave SuspendPrincipal: write(principals::SuspendPrincipal::parse),
+                scope Account, roles [Operator], since SuspendedPrincipals;
+            conclave ResumePrincipal: write(principals::ResumePrincipal::parse),
+                scope Account, roles [Operator], since SuspendedPrincipals;
             conclave CreateRole: write(roles::CreateRole::parse), scope Account, roles [Operator];
             conclave UpdateRole: write(roles::UpdateRole::parse), scope Account, roles [Operator];
             conclave DeleteRole: write(roles::DeleteRole::parse), scope Account, roles [Operator];

@@ -199,6 +199,8 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::SetPrincipalTagsRequest { name: "aud".to_owned(), tags: [].into() },
         crate::account_admin::plan_of("key-user", "pod:planned"),
         v1::SetPrincipalMarkRequest { name: "aud".to_owned(), ..Default::default() },
+        crate::authorization::suspension::suspend("aud"),
+        crate::authorization::suspension::resume("aud"),
         v1::CreateRoleRequest { name: name(), ..Default::default() },
         v1::UpdateRoleRequest { name: name(), ..Default::default() },
         v1::DeleteRoleRequest { name: name() },

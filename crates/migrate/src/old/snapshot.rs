@@ -39,7 +39,9 @@ pub(crate) fn parse(file: &[u8], domain: &[u8; 16]) -> Result<(State, LogId), St
             }
             Item::IdempotencyKey(item) => state.add_idempotency_key(item.idempotency_key),
             Item::Trailer(_) if frames.is_empty() => break,
-            Item::Header(_) | Item::Trailer(_) => return Err("an item is misplaced".to_owned()),
+            Item::Header(_) | Item::Counter(_) | Item::Trailer(_) => {
+                return Err("an item is misplaced".to_owned());
+            }
         }
     }
     match state.records.len() as u64 == header.records {

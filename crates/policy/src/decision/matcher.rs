@@ -29,9 +29,8 @@ impl Statement {
     ) -> bool {
         let Some(named) = &self.principals else { return true };
         // In `NotPrincipal`, a further match would be a further exemption.
-        let ignores_paths = meaning == DenyMeaning::WithAws
-            && self.effect == StatementEffect::Deny
-            && !named.negated;
+        let ignores_paths =
+            meaning == DenyMeaning::WithAws && self.effect.is_restrictive() && !named.negated;
         let needs_name = self.needs_names(request);
         named.matches(|principal| {
             principal.matches(request, ignores_paths)
@@ -106,7 +105,11 @@ impl<'a> Matcher<'a> {
         self.any(&statement.resources.values, matches).negate_if(is_negated)
     }
 
+    /// The count of a limit belongs to its statement, so the callers compare that themselves.
     pub(crate) fn condition(&self, condition: &Condition) -> Truth {
+        if condition.key == ConditionKey::UsesInHour {
+            return Truth::True;
+        }
         let operator = condition.operator;
         let negated = operator.comparison.is_negated();
         let values = self.reading.get(&condition.key, self.context);

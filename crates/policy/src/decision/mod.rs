@@ -5,6 +5,8 @@ mod names;
 mod policies;
 pub(crate) mod readings;
 pub(crate) mod truth;
+mod watches;
 
 pub(crate) use policies::Located;
 pub use policies::{IdentityPolicy, Layer, Mode, Outcome, Policies, Verdict};
+pub use watches::{UseLimit, Watch};

@@ -212,6 +212,10 @@ impl<'a> Findings<'a> {
         let matcher = Matcher::new(context);
         let mut readings = Readings::new(meaning, request, context);
         for (index, statement) in policy.statements.iter().enumerate() {
+            let found = Located { owner, index, statement };
+            if !found.can_decide(request, context) {
+                continue;
+            }
             let principals = statement.principals.as_ref().map_or(0, |named| named.values.len());
             self.steps += STEPS_PER_NAME * (principals + statement.actions.values.len());
             let applies = statement.matches_principal(request, meaning)
@@ -220,14 +224,18 @@ impl<'a> Findings<'a> {
             if !applies {
                 continue;
             }
-            let found = Located { owner, index, statement };
-            if statement.effect == StatementEffect::Deny {
-                self.deny.get_or_insert(found);
-                break;
-            }
-            self.allow.get_or_insert(found);
-            if statement.names_caller(request) {
-                self.direct_allow.get_or_insert(found);
+            match statement.effect {
+                StatementEffect::Allow => {
+                    self.allow.get_or_insert(found);
+                    if statement.names_caller(request) {
+                        self.direct_allow.get_or_insert(found);
+                    }
+                }
+                StatementEffect::Deny => {
+                    self.deny.get_or_insert(found);
+                    break;
+                }
+                StatementEffect::Alert => {}
             }
         }
         self.steps += matcher.steps() + readings.steps();
@@ -277,6 +285,16 @@ pub(crate) struct Located<'a> {
 }
 
 impl Located<'_> {
+    /// False for an alert, and for a limit that is not reached. They must not even spend the budget
+    /// of the comparisons.
+    pub(crate) fn can_decide(&self, request: &AccessRequest<'_>, context: &Context) -> bool {
+        let is_reached = |uses_max| {
+            self.statement.can_count(request.action) && context.uses(|| self.name()) >= uses_max
+        };
+        self.statement.effect != StatementEffect::Alert
+            && self.statement.uses_max().is_none_or(is_reached)
+    }
+
     pub(crate) fn name(&self) -> String {
         let label = self.statement.label(self.index);
         match self.owner {

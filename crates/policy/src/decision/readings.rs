@@ -6,7 +6,7 @@
 use super::matcher::Matcher;
 use crate::condition_key::ConditionKey;
 use crate::context::{AccessRequest, Context, DenyMeaning, Reading};
-use crate::syntax::document::{Policy, Statement, StatementEffect};
+use crate::syntax::document::{Policy, Statement};
 use crate::syntax::operator::Comparison;
 use crate::syntax::pattern::Pattern;
 use crate::syntax::principal::Principal;
@@ -22,7 +22,7 @@ impl Policy {
     pub fn depends_on_meaning(&self) -> bool {
         self.statements.iter().any(|statement| {
             let mut principals = statement.principals.iter().flat_map(|named| &named.values);
-            statement.effect == StatementEffect::Deny
+            statement.effect.is_restrictive()
                 && (principals.any(Principal::has_path) || statement.has_aws_readings())
         })
     }
@@ -64,7 +64,7 @@ impl<'a> Readings<'a> {
 
     /// The first further reading under which the resource and the conditions of a Deny match.
     pub(crate) fn find(&mut self, statement: &Statement) -> Option<Reading> {
-        if statement.effect != StatementEffect::Deny {
+        if !statement.effect.is_restrictive() {
             return None;
         }
         let reads = |key: &ConditionKey| statement.condition_keys().any(|read| read == key);

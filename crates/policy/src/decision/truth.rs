@@ -16,10 +16,7 @@ pub(crate) enum Truth {
 impl Truth {
     /// An Allow needs certainty. A Deny also applies in case of doubt.
     pub(crate) fn satisfies(self, effect: StatementEffect) -> bool {
-        match effect {
-            StatementEffect::Allow => self == Self::True,
-            StatementEffect::Deny => self != Self::False,
-        }
+        if effect.is_restrictive() { self != Self::False } else { self == Self::True }
     }
 
     pub(crate) fn negate_if(self, negated: bool) -> Self {

@@ -4,6 +4,7 @@ use super::excess::{Excess, can_name_resource, can_vary};
 use super::remedy::{Remedy, Restriction, key_name, quote, user_arn};
 use super::report::{Explanation, Obstacle, StatementLocation};
 use super::request_change::find_request_change;
+use crate::condition_key::ConditionKey;
 use crate::context::{AccessRequest, Context, Reading};
 use crate::decision::matcher::Matcher;
 use crate::decision::readings::Readings;
@@ -93,6 +94,10 @@ impl Policies<'_> {
             let mut readings = Readings::new(self.meaning, request, context);
             let is_built_in = owner.is_some_and(|owner| owner.is_built_in);
             for (index, statement) in policy.statements.iter().enumerate() {
+                let located = Located { owner, index, statement };
+                if !located.can_decide(request, context) {
+                    continue;
+                }
                 let mut mismatches = Vec::new();
                 if !statement.matches_principal(request, self.meaning) {
                     mismatches.push(Mismatch::Principal);
@@ -108,7 +113,7 @@ impl Policies<'_> {
                         mismatches.push(Mismatch::Cost);
                     }
                 }
-                let name = Located { owner, index, statement }.name();
+                let name = located.name();
                 let location = StatementLocation { name, policy: policy_index, index };
                 let is_too_expensive = deciding.is_exhausted();
                 candidates.push(Candidate {
@@ -300,7 +305,8 @@ impl Candidate<'_> {
 
     fn as_deny(&self, request: &AccessRequest<'_>, context: &Context) -> Obstacle {
         let reading = self.reading.clone().unwrap_or_default();
-        let conditions = self.statement.conditions.iter();
+        let conditions =
+            self.statement.conditions.iter().filter(|it| it.key != ConditionKey::UsesInHour);
         let mut details: Vec<_> =
             conditions.map(|it| describe(it, "holds", reading.get(&it.key, context))).collect();
         if let Some(role) = &reading.role {
@@ -309,7 +315,14 @@ impl Candidate<'_> {
         // An exception for the values of one reading would leave the other readings denied.
         let values = self.reading.is_none().then_some(context);
         let mut remedies = vec![Remedy::exempt(self.statement, request, values)];
-        if self.is_built_in {
+        if let Some(uses_max) = self.statement.uses_max() {
+            let uses = context.uses(|| self.location.name.clone());
+            details.push(format!(
+                "The statement allows {uses_max} uses in an hour, and {uses} count now. A use stops \
+                 counting after 60 to 65 minutes; to allow more, raise the number"
+            ));
+            remedies.clear();
+        } else if self.is_built_in {
             details.push("The statement is built in, and follows the access settings".to_owned());
             remedies.clear();
         } else if self.is_too_expensive {

@@ -37,7 +37,7 @@ pub struct Obstacle {
     pub statement: Option<StatementLocation>,
     /// The conditions that make the Deny apply, or the elements of the Allow that do not match.
     pub details: Vec<String>,
-    /// The edits that together remove the obstacle. Empty for a built-in Deny.
+    /// The edits that together remove the obstacle. Empty for a built-in Deny and for a limit.
     pub remedies: Vec<Remedy>,
     /// What the remedies allow beyond the request. The text never shows a remedy without these.
     pub excess: Vec<Excess>,

@@ -4,6 +4,7 @@ use crate::condition_key::ConditionKey;
 use crate::context::{AccessRequest, Context};
 use crate::decision::{Outcome, Policies};
 use crate::syntax::condition::{Condition, Values};
+use crate::syntax::document::StatementEffect;
 use crate::syntax::operator::Comparison;
 
 /// Each attempt costs an evaluation.
@@ -20,12 +21,13 @@ pub(super) fn find_request_change(
     policies
         .statements()
         .filter(|statement| {
-            statement.matches_principal(request, policies.meaning)
+            statement.effect != StatementEffect::Alert
+                && statement.matches_principal(request, policies.meaning)
                 && statement.matches_action(&action)
         })
         .flat_map(|statement| &statement.conditions)
         .filter(|condition| {
-            is_chosen_by_caller(&condition.key) && condition.key.applies_to(request.action)
+            condition.key.is_chosen_by_caller() && condition.key.applies_to(request.action)
         })
         .flat_map(|condition| {
             attempts(condition).into_iter().map(|values| (&condition.key, values))
@@ -38,41 +40,6 @@ pub(super) fn find_request_change(
             outcome == Outcome::Allow
         })
         .map(|(key, values)| (key.clone(), values))
-}
-
-/// Whether the key follows from parameters or credentials of the request, and not from the caller's
-/// identity, the key or the clock.
-fn is_chosen_by_caller(key: &ConditionKey) -> bool {
-    use ConditionKey::*;
-    matches!(
-        key,
-        EncryptionContext(_)
-            | EncryptionContextKeys
-            | RequestTag(_)
-            | TagKeys
-            | RequestAlias
-            | EncryptionAlgorithm
-            | SigningAlgorithm
-            | MessageType
-            | MacAlgorithm
-            | DataKeyPairSpec
-            | GranteePrincipal
-            | RetiringPrincipal
-            | GrantOperations
-            | GrantConstraintType
-            | BypassPolicyLockoutSafetyCheck
-            | RotationPeriodInDays
-            | ScheduleKeyDeletionPendingWindowInDays
-            | ExpirationModel
-            | WrappingAlgorithm
-            | WrappingKeySpec
-            | SecureTransport
-            | MultiFactorAuthPresent
-            | MultiFactorAuthAge
-            | MfaAge
-            | Approvals
-            | NodeRegion
-    )
 }
 
 /// Values on both sides of the condition.

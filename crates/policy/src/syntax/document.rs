@@ -40,7 +40,7 @@ pub enum PolicyKind {
 pub struct Statement {
     /// The `Sid` element, a label for people.
     pub sid: Option<String>,
-    /// Allow or deny.
+    /// What happens to a request that matches.
     pub effect: StatementEffect,
     /// `Principal` or `NotPrincipal`. `None` in an identity policy.
     pub principals: Option<Selector<Principal>>,
@@ -53,12 +53,33 @@ pub struct Statement {
 }
 
 /// The `Effect` element of a statement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StatementEffect {
     /// Allows the request, unless a `Deny` statement applies.
     Allow,
     /// Denies the request, overriding any `Allow`.
     Deny,
+    /// Decides nothing, but marks the audit entry of a successful request. It matches like a `Deny`.
+    Alert,
+}
+
+impl StatementEffect {
+    /// Whether the statement works against the caller, and so also matches in case of doubt.
+    pub fn is_restrictive(self) -> bool {
+        match self {
+            Self::Allow => false,
+            Self::Deny | Self::Alert => true,
+        }
+    }
+
+    /// The name in policy documents.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Allow => "Allow",
+            Self::Deny => "Deny",
+            Self::Alert => "Alert",
+        }
+    }
 }
 
 impl Policy {
@@ -94,7 +115,9 @@ impl Policy {
             statements.push(Statement::parse(number, json, kind, version)?);
         }
         members.finish("Version, Id and Statement")?;
-        Ok(Self { kind, version, id, statements })
+        let policy = Self { kind, version, id, statements };
+        policy.check_limits()?;
+        Ok(policy)
     }
 
     /// The entries of all `Principal` and `NotPrincipal` elements.
@@ -184,7 +207,8 @@ impl Statement {
         let effect = match parse_string(&path, members.require("Effect")?)?.as_str() {
             "Allow" => StatementEffect::Allow,
             "Deny" => StatementEffect::Deny,
-            other => return Err(ElementError::value(other, "Allow or Deny").at(&path)),
+            "Alert" => StatementEffect::Alert,
+            other => return Err(ElementError::value(other, "Allow, Deny or Alert").at(&path)),
         };
         let principals = match kind {
             PolicyKind::Key => Some(parse_principals(&mut members)?),

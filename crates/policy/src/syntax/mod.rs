@@ -8,4 +8,5 @@ mod json;
 pub(crate) mod operator;
 pub(crate) mod pattern;
 pub(crate) mod principal;
+mod use_limit;
 pub(crate) mod wildcard;

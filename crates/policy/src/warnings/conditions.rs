@@ -35,7 +35,7 @@ pub(super) fn find_defect(
     {
         samples.push(None);
     }
-    let is_deny = statement.effect == StatementEffect::Deny;
+    let is_deny = statement.effect.is_restrictive();
     let in_aws = match key {
         K::PrincipalType => vec![Some(ASSUMED_ROLE)],
         K::MultiFactorAuthPresent | K::Username => vec![None],
@@ -50,7 +50,11 @@ pub(super) fn find_defect(
     };
     let name = name_of(key);
     if !(samples.iter().any(all_hold) || is_deny && in_aws.iter().any(all_hold)) {
-        let verb = if is_deny { "denies" } else { "allows" };
+        let verb = match statement.effect {
+            StatementEffect::Allow => "allows",
+            StatementEffect::Deny => "denies",
+            StatementEffect::Alert => "reports",
+        };
         return Some(format!(
             "the condition on {name} can never hold here, so the statement {verb} nobody. {fact}"
         ));

@@ -22,7 +22,7 @@ pub(super) fn check_principals(
              node refuses the account in the list. AWS needs the account in the list",
         );
     }
-    let is_deny = statement.effect == StatementEffect::Deny;
+    let is_deny = statement.effect.is_restrictive();
     for principal in &named.values {
         let (name, known) = match principal {
             Principal::Everyone | Principal::Account(_) => continue,

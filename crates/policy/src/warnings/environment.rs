@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::condition_key::{ConditionKey, ValueType};
 use crate::context::DenyMeaning;
-use crate::syntax::document::{Policy, Statement, StatementEffect};
+use crate::syntax::document::{Policy, Statement};
 use crate::syntax::principal::Principal;
 
 /// The place where a policy will be used. An unknown fact causes no warning.
@@ -62,7 +62,7 @@ impl Policy {
         self.principals().any(|it| it.is_foreign(first))
             || self.statements.iter().any(|statement| {
                 let mut principals = statement.principals.iter().flat_map(|named| &named.values);
-                statement.effect == StatementEffect::Deny
+                statement.effect.is_restrictive()
                     && principals.any(|it| !Principal::is_collective(it))
                     || statement.resources.values.iter().any(|resource| resource.as_str() != "*")
                     || statement.condition_keys().any(|key| {

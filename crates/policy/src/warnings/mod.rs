@@ -10,6 +10,7 @@ mod elements;
 mod environment;
 mod findings;
 mod shape;
+mod use_limits;
 mod values;
 
 use std::collections::BTreeSet;
@@ -38,6 +39,7 @@ impl Policy {
             if !actions.is_empty() {
                 elements::check_resources(statement, &actions, environment, &mut findings);
                 check_conditions(statement, &actions, environment, &mut findings);
+                use_limits::check_limit(statement, &actions, &mut findings);
             }
             check_meaning(statement, environment.meaning, &mut findings);
         }
@@ -107,6 +109,9 @@ fn check_conditions(
                  docs/condition-keys.md for the actions that have the key",
                 name_of(key)
             ));
+            continue;
+        }
+        if *key == ConditionKey::UsesInHour {
             continue;
         }
         let environment = &*environment.for_key(statement, key);

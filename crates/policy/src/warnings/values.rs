@@ -6,7 +6,7 @@ use super::findings::{describe_values, name_of, quoted};
 use super::shape::{Class, Shape};
 use crate::condition_key::{ConditionKey, ValueType};
 use crate::syntax::condition::{Condition, Values, strip_role_path};
-use crate::syntax::document::{Statement, StatementEffect};
+use crate::syntax::document::Statement;
 use crate::syntax::pattern::{Pattern, Version};
 use crate::syntax::wildcard::Token;
 
@@ -52,7 +52,7 @@ pub(super) fn find_defect(
         ));
     }
     let is_negated = operator.comparison.is_negated();
-    let is_deny = statement.effect == StatementEffect::Deny;
+    let is_deny = statement.effect.is_restrictive();
     if *key == ConditionKey::PrincipalArn
         && is_deny
         && is_negated

@@ -17,4 +17,5 @@ mod properties;
 mod schedules;
 mod simulator;
 mod step_budget;
+mod use_limits;
 mod warnings;

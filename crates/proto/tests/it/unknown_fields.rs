@@ -119,8 +119,8 @@ fn messages_that_every_node_must_understand_have_no_new_field() {
         found.values().sum::<usize>()
     };
     for (name, fields) in [
-        ("store.v1.Command", 46),
-        ("store.v1.SnapshotItem", 62),
+        ("store.v1.Command", 55),
+        ("store.v1.SnapshotItem", 69),
         ("audit.v1.Entry", 34),
         ("audit.v1.ChainEntry", 11),
         ("audit.v1.ApprovalStatement", 13),

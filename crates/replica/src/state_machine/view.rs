@@ -3,8 +3,8 @@
 use std::sync::{Arc, RwLockReadGuard};
 
 use conclave_store::{
-    AuditStart, BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId,
-    State, View,
+    AuditStart, BlobDigest, ChildSet, CounterId, GuardDigest, Kind, LastUse, LogIndex, ReadError,
+    RecordId, State, View,
 };
 use parking_lot::MutexGuard;
 
@@ -83,6 +83,10 @@ impl View for AppliedView<'_> {
 
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.content.state.last_use(id)
+    }
+
+    fn counted_uses(&self, counter: &CounterId, decided_ms: u64) -> u32 {
+        self.content.state.counted_uses(counter, decided_ms)
     }
 
     fn audit_key_writes(&self) -> u64 {

@@ -216,6 +216,13 @@ impl Keyring {
         RecordId::new(kind, id)
     }
 
+    /// Like [`Keyring::name_id`], for a counter of uses or a group of them. No record has the kind 0.
+    pub fn counter_id(&self, account: &str, name: &str) -> [u8; 16] {
+        let message = labels::name_message(self.domain, account, 0, name);
+        let tag = hmac_sha256(&self.secrets.index, &[&message]);
+        *tag.first_chunk().expect("a tag has 32 bytes")
+    }
+
     /// Like [`Keyring::name_id`], for a name that many requests look up. A new id is kept only if
     /// `is_in_use` accepts it, so that invented names cannot displace real ones.
     pub fn cached_name_id(

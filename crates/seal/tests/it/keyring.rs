@@ -213,6 +213,9 @@ impl View for CountingView<'_> {
     fn last_use(&self, _: &RecordId) -> Option<LastUse> {
         unreachable!()
     }
+    fn counted_uses(&self, _: &conclave_store::CounterId, _: u64) -> u32 {
+        unreachable!()
+    }
     fn applied(&self) -> LogIndex {
         unreachable!()
     }

@@ -30,6 +30,7 @@ pub(crate) fn fate_of(action: Action) -> Fate {
         | A::UnfollowIssuer | A::EndIssuerSessions | A::RemoveTrust | A::RemoveService
         | A::SuspendLink | A::RemoveLink | A::RevokeCertificate
         | A::RetireIssuingCa | A::SuspendAccount | A::ResumeAccount
+        | A::SuspendPrincipal | A::ResumePrincipal
         | A::DisconnectCustomKeyStore | A::UpdateCustomKeyStore => Fate::Continues,
         // The way out may need a new auditor, an approval, or a CA or issuer that works.
         A::CreatePrincipal | A::SetPrincipalRoles | A::CreateEnrolmentToken | A::Approve

@@ -25,7 +25,7 @@ use conclave_api::ExecutedRequest;
 use conclave_api::error::{ErrorKind, RequestError, internal, outcome_unknown, unavailable};
 use conclave_kms::key_stores::StoreQuestion;
 use conclave_kms::links::LinkQuestion;
-use conclave_kms::{Action, Caller, Decision, Plan, Request, Response};
+use conclave_kms::{Action, Caller, Decision, Plan, Refusal, Request, Response};
 use conclave_proto::RefusalCause;
 use conclave_replica::{Arrival, Readiness};
 
@@ -239,6 +239,13 @@ async fn advance_request(
     outcome
 }
 
+/// What a decision leaves for the time after its commit.
+struct Decided {
+    reply: Result<Response, Refusal>,
+    scope: ReplyScope,
+    is_change: bool,
+}
+
 async fn decide_and_commit(
     hosted: &HostedDomain,
     counters: &RequestCounters,
@@ -272,37 +279,40 @@ async fn decide_and_commit(
     let mut is_credential_refused = false;
     // `commit_decision` calls the closure again after each conflict and each slow computation.
     let committed = commit_decision(hosted, Some(sender), deadline, |now_ms| {
-        let Plan { body, reply, .. } = match decide_request(hosted, caller, age, request, now_ms)? {
-            Decision::Plan(plan) if plan.refuses_credential && !commits_refused_credential => {
-                is_credential_refused = true;
-                return Err(unavailable("the request waits for the newest records"));
-            }
-            Decision::Plan(plan) => plan,
-            // The error frees the principal's place in the queue for the time of the call.
-            Decision::AskLink(asked) => {
-                question = Some(Question::Link(asked));
-                return Err(unavailable("the request waits for a linked domain"));
-            }
-            Decision::AskStore(asked) => {
-                question = Some(Question::Store(asked));
-                return Err(unavailable("the request waits for a key store"));
-            }
-            // Slow work with a stored key, such as an RSA signature, runs on another thread. The
-            // work leaves its result in `request`, where the next decision finds the result.
-            Decision::Compute(computation) => return Ok(NextStep::Compute(computation)),
-            Decision::Continue => return Ok(NextStep::Continue),
-        };
+        let Plan { body, reply, alerted_accounts, .. } =
+            match decide_request(hosted, caller, age, request, now_ms)? {
+                Decision::Plan(plan) if plan.refuses_credential && !commits_refused_credential => {
+                    is_credential_refused = true;
+                    return Err(unavailable("the request waits for the newest records"));
+                }
+                Decision::Plan(plan) => plan,
+                // The error frees the principal's place in the queue for the time of the call.
+                Decision::AskLink(asked) => {
+                    question = Some(Question::Link(asked));
+                    return Err(unavailable("the request waits for a linked domain"));
+                }
+                Decision::AskStore(asked) => {
+                    question = Some(Question::Store(asked));
+                    return Err(unavailable("the request waits for a key store"));
+                }
+                // Slow work with a stored key, such as an RSA signature, runs on another thread. The
+                // work leaves its result in `request`, where the next decision finds the result.
+                Decision::Compute(computation) => return Ok(NextStep::Compute(computation)),
+                Decision::Continue => return Ok(NextStep::Continue),
+            };
         if reply.is_err() || fate_of(request.action()) == Fate::Rationed {
             take_ration(hosted, counters, caller)?;
         }
         proposed += 1;
+        // Before the commit, because a change also commits if its caller hangs up.
+        counters.note_alerts(alerted_accounts, now_ms);
         let voters = voters.filter(|_| reply.is_ok());
         // Boxed to keep the future of each request small.
-        let value = Box::new((
+        let value = Box::new(Decided {
             reply,
-            ReplyScope::of(&body),
-            !body.writes.is_empty() || body.idempotency_key.is_some(),
-        ));
+            scope: ReplyScope::of(&body),
+            is_change: !body.writes.is_empty() || body.idempotency_key.is_some(),
+        });
         Ok(match voters {
             Some(voters) => NextStep::ChangeVoters(voters.to_vec(), body, value),
             None => NextStep::Commit(body, value),
@@ -318,11 +328,11 @@ async fn decide_and_commit(
     }
     let Committed { revision, value, first_response } = committed?;
     let (reply, scope, is_change) = match first_response {
-        None => *value,
+        None => (value.reply, value.scope, value.is_change),
         // This call is a retry. An earlier attempt with the same request id was committed, so the
         // store has skipped our transaction, and returns the stored reply of that attempt.
         Some(stored) => {
-            let repeated = value.0.as_ref().err();
+            let repeated = value.reply.as_ref().err();
             let reply = replay_first_response(hosted, caller, request, &stored, repeated)?;
             (reply, ReplyScope::AllAttempts, true)
         }

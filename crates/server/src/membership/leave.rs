@@ -197,6 +197,7 @@ pub(crate) fn decode_caller(
         source_address,
         proxy_address,
         user_agent: forwarded.user_agent.map(Into::into),
+        reason: None,
         retry_of: forwarded.is_retry.then(|| request_id.clone()),
         request_id,
     })

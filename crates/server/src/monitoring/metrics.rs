@@ -64,6 +64,13 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
     ] {
         counter(&mut registry, name, help, value.load(Ordering::Relaxed));
     }
+    let alerts = requests.last_alerts_ms.lock().clone();
+    gauges(
+        &mut registry,
+        "last_alert_timestamp_seconds",
+        "When a policy of the account has last raised an alert at this node",
+        alerts.iter().map(|(account, ms)| (label("account", account), ms / 1000)),
+    );
     let false_proofs = node.credentials.false_proofs.load(Ordering::Relaxed);
     let help = "Connections on which a peer falsely claimed to be open";
     counter(&mut registry, "peer_false_proofs", help, false_proofs);

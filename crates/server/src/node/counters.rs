@@ -1,5 +1,6 @@
 //! Counters for the metrics of listeners and requests.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use conclave_kms::Action;
 use conclave_proto::v1::TrafficPeriod;
 use conclave_replica::Histogram;
 use conclave_transport::ListenerCounters;
+use parking_lot::Mutex;
 
 /// The counters of each listener.
 #[derive(Default)]
@@ -34,9 +36,20 @@ pub(crate) struct RequestCounters {
     /// Failed runs of the node's own backup job.
     pub(crate) backups_failed: AtomicU64,
     pub(crate) times: RequestTimes,
+    /// The cluster time of the last request with an alert, by the 12 digits of the statement's account.
+    pub(crate) last_alerts_ms: Mutex<BTreeMap<String, u64>>,
 }
 
 impl RequestCounters {
+    /// Notes the alerts of a committed request.
+    pub(crate) fn note_alerts(&self, accounts: Vec<String>, decided_ms: u64) {
+        for account in accounts {
+            let mut last_alerts_ms = self.last_alerts_ms.lock();
+            let last_ms = last_alerts_ms.entry(account).or_default();
+            *last_ms = decided_ms.max(*last_ms);
+        }
+    }
+
     /// All requests since the start of the process, as a single period.
     pub(crate) fn totals(&self) -> TrafficPeriod {
         let throttled = self.throttled.load(Ordering::Relaxed);

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::sha256;
 
-use crate::tables::merkle::{Leaf, MerkleMap};
+use crate::tables::merkle::{Leaf, MerkleMap, Prefix};
 use crate::{ChildSet, GuardDigest, RecordId};
 
 const LINK_TAG: &[u8] = b"conclave/store/chain/v1";
@@ -168,8 +168,8 @@ impl Leaf for Parent {
     const BUCKET_TAG: &str = "conclave/store/parents-bucket/v1";
     const ROOT_TAG: &str = "conclave/store/parents/v1";
 
-    fn record(key: &RecordId) -> &RecordId {
-        key
+    fn prefix(key: &RecordId) -> Prefix {
+        key.to_bytes()
     }
 
     fn encode(&self, _: &RecordId, bytes: &mut Vec<u8>) {
@@ -182,8 +182,8 @@ impl Leaf for SetSummary {
     const BUCKET_TAG: &str = "conclave/store/chains-bucket/v1";
     const ROOT_TAG: &str = "conclave/store/chains/v1";
 
-    fn record(key: &ChildSet) -> &RecordId {
-        &key.parent
+    fn prefix(key: &ChildSet) -> Prefix {
+        key.parent.to_bytes()
     }
 
     fn encode(&self, set: &ChildSet, bytes: &mut Vec<u8>) {

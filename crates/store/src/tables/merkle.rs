@@ -19,16 +19,21 @@ use conclave_crypto::sha256;
 
 use crate::RecordId;
 
+pub(crate) const BUCKETS_PER_KIND: u64 = 1 << 12;
+
+/// The start of a key, in the form of a record's id.
+pub(crate) type Prefix = [u8; RecordId::LEN];
+
 /// A value of a [`MerkleMap`]. The tags provide domain separation for the hashes.
 pub(crate) trait Leaf: Copy {
     type Key: Copy + Ord + std::fmt::Debug;
     const BUCKET_TAG: &str;
     const ROOT_TAG: &str;
 
-    /// The record that chooses the bucket. Keys must sort by it first.
-    fn record(key: &Self::Key) -> &RecordId;
+    /// Chooses the bucket. Keys must sort by it first.
+    fn prefix(key: &Self::Key) -> Prefix;
 
-    /// Appends the bytes that follow the id of that record.
+    /// Appends the bytes that follow the prefix.
     fn encode(&self, key: &Self::Key, bytes: &mut Vec<u8>);
 }
 
@@ -76,6 +81,11 @@ impl<V: Leaf> MerkleMap<V> {
             .map(|(key, _)| *key)
     }
 
+    /// The leaves of one bucket.
+    pub(crate) fn bucket_numbered(&self, number: u32) -> impl Iterator<Item = (&V::Key, &V)> {
+        self.buckets.get(&Bucket(number)).into_iter().flat_map(|leaves| &leaves.by_key)
+    }
+
     /// Returns the replaced value.
     pub(crate) fn insert(&mut self, key: V::Key, value: V) -> Option<V> {
         let empty = || Arc::new(Leaves { by_key: BTreeMap::new(), hash: OnceLock::new() });
@@ -121,7 +131,7 @@ impl<V: Leaf> MerkleMap<V> {
     }
 
     fn bucket(key: &V::Key) -> Bucket {
-        Bucket::of(V::record(key))
+        Bucket::of(V::prefix(key))
     }
 }
 
@@ -136,7 +146,7 @@ impl<V: Leaf> Leaves<V> {
     fn compute_hash(&self, buffer: &mut Vec<u8>) -> [u8; 32] {
         buffer.clear();
         for (key, value) in &self.by_key {
-            buffer.extend_from_slice(&V::record(key).to_bytes());
+            buffer.extend_from_slice(&V::prefix(key));
             value.encode(key, buffer);
         }
         sha256(&[V::BUCKET_TAG.as_bytes(), buffer])
@@ -148,10 +158,8 @@ impl<V: Leaf> Leaves<V> {
 struct Bucket(u32);
 
 impl Bucket {
-    fn of(record: &RecordId) -> Bucket {
-        let id = record.id();
-        let prefix = u32::from(id[0]) << 4 | u32::from(id[1]) >> 4;
-        Bucket(u32::from(record.kind().byte()) << 12 | prefix)
+    fn of([kind, first, second, ..]: Prefix) -> Bucket {
+        Bucket(u32::from(kind) << 12 | u32::from(first) << 4 | u32::from(second) >> 4)
     }
 }
 

@@ -12,17 +12,21 @@
 use conclave_crypto::sha256;
 
 use crate::tables::child_sets::ChildSets;
-use crate::tables::merkle::{Leaf, MerkleMap};
+use crate::tables::counters::Counters;
+use crate::tables::merkle::{Leaf, MerkleMap, Prefix};
 use crate::view::LastUse;
 use crate::{BlobDigest, Kind, RecordId, Saving};
 
 const STATE_TAG: &[u8] = b"conclave/store/state/v2";
+const COUNTED_STATE_TAG: &[u8] = b"conclave/store/state/v3";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Records {
     digests: MerkleMap<BlobDigest>,
     child_sets: ChildSets,
     uses: MerkleMap<LastUse>,
+    /// They belong to no record, and are here because the state digest covers them.
+    pub(crate) counters: Counters,
     /// See [`State::checksum`](crate::State::checksum).
     checksum: u64,
     /// Not replicated.
@@ -36,6 +40,7 @@ impl Records {
             digests: self.digests.clone(),
             child_sets: self.child_sets.image(),
             uses: self.uses.clone(),
+            counters: self.counters.clone(),
             ..*self
         }
     }
@@ -129,8 +134,16 @@ impl Records {
         }
     }
 
-    /// Computes the state digest.
+    /// Computes the state digest. Without counters, it is the digest of version 2.
     pub(crate) fn digest(&self) -> [u8; 32] {
+        let uncounted = self.digest_without_counters();
+        match self.counters.len() {
+            0 => uncounted,
+            _ => sha256(&[COUNTED_STATE_TAG, &uncounted, &self.counters.root()]),
+        }
+    }
+
+    fn digest_without_counters(&self) -> [u8; 32] {
         let records = self.digests.root();
         if self.has_only_records() {
             return records;
@@ -149,6 +162,7 @@ impl Records {
         self.digests.validate();
         self.child_sets.validate();
         self.uses.validate();
+        self.counters.validate();
         let known = |id: &RecordId| self.get(id).is_some();
         assert!(self.child_sets.children().all(known), "an absent record has a parent");
         assert!(self.uses.iter().all(|(id, _)| known(id)), "an absent record has a last use");
@@ -160,8 +174,8 @@ impl Leaf for BlobDigest {
     const BUCKET_TAG: &str = "conclave/store/bucket/v1";
     const ROOT_TAG: &str = "conclave/store/state/v1";
 
-    fn record(key: &RecordId) -> &RecordId {
-        key
+    fn prefix(key: &RecordId) -> Prefix {
+        key.to_bytes()
     }
 
     fn encode(&self, _: &RecordId, bytes: &mut Vec<u8>) {
@@ -174,8 +188,8 @@ impl Leaf for LastUse {
     const BUCKET_TAG: &str = "conclave/store/uses-bucket/v1";
     const ROOT_TAG: &str = "conclave/store/uses/v1";
 
-    fn record(key: &RecordId) -> &RecordId {
-        key
+    fn prefix(key: &RecordId) -> Prefix {
+        key.to_bytes()
     }
 
     fn encode(&self, _: &RecordId, bytes: &mut Vec<u8>) {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use conclave_proto::store as proto;
 
+use crate::CountedUse;
 use crate::limits::{MAX_BATCH_BYTES, MAX_GUARDS_PER_TXN, MAX_TXNS_PER_BATCH};
 use crate::txn::body::{BATCH_BYTES, GUARD_BYTES};
 use crate::txn::guard::Guard;
@@ -51,6 +52,7 @@ impl BatchBuilder {
                 .unwrap_or_default(),
             response: body.response.clone(),
             uses: body.uses.iter().copied().map(RecordUse::to_proto).collect(),
+            counted: body.counted.iter().map(CountedUse::to_proto).collect(),
         });
         self.txn_bytes_max += body.bytes_max();
         Ok(())

@@ -7,6 +7,7 @@
 //!   when the txn is applied, the txn *conflicts* and has no effect.
 //! - Writes of *blobs*, the contents of records.
 //! - *Record uses*: updates of a record's last-use time.
+//! - *Counted uses*, which raise the counters of limits on uses.
 //! - An encrypted audit entry.
 //!
 //! The node's *proposer* task assigns a [`TxnId`](crate::TxnId) and sends the txn in a
@@ -22,12 +23,12 @@ use conclave_proto::store as proto;
 use prost::Message;
 
 use crate::limits::{
-    MAX_BATCH_BYTES, MAX_BLOB_BYTES, MAX_GUARDS_PER_TXN, MAX_RESPONSE_BYTES, MAX_USES_PER_TXN,
-    MAX_WRITES_PER_TXN,
+    MAX_BATCH_BYTES, MAX_BLOB_BYTES, MAX_GROUPS_PER_TXN, MAX_GUARDS_PER_TXN, MAX_RESPONSE_BYTES,
+    MAX_USES_PER_TXN, MAX_WRITES_PER_TXN,
 };
 use crate::txn::guard::Guard;
 use crate::txn::write::{RecordUse, Write, WriteOp};
-use crate::{ChildSet, GuardDigest, RecordId};
+use crate::{ChildSet, CountedUse, CounterId, GuardDigest, RecordId};
 
 /// A txn that has no id yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +47,11 @@ pub struct TxnBody {
     /// `None`: the record was never used. The uses of earlier txns count, also within a batch, but
     /// the txn's own uses do not.
     pub unchanged_uses: BTreeMap<RecordId, Option<u64>>,
+    /// Limits on uses, at least 1: the txn conflicts unless the counter has fewer uses. Earlier
+    /// txns count, also within a batch, but this txn does not.
+    pub use_limits: BTreeMap<CounterId, u32>,
+    /// Sorted by group, with each group at most once.
+    pub counted: Vec<CountedUse>,
     /// At most one write per record.
     pub writes: Vec<Write>,
     /// Record uses, applied after the writes, so a txn can use a record that it creates. If a
@@ -69,6 +75,8 @@ impl TxnBody {
             unchanged_sets: BTreeMap::new(),
             quotas: BTreeMap::new(),
             unchanged_uses: BTreeMap::new(),
+            use_limits: BTreeMap::new(),
+            counted: Vec::new(),
             writes: Vec::new(),
             uses: Vec::new(),
             audit,
@@ -90,6 +98,10 @@ impl TxnBody {
             response_bytes: self.response.len(),
         })?;
         check_writes(&self.writes)?;
+        check_counted(&self.counted)?;
+        if self.use_limits.values().any(|limit| *limit == 0) {
+            return Err(BodyError::ZeroLimit);
+        }
         if let Some((&set, _)) = self.quotas.iter().find(|(_, quota)| **quota == 0) {
             return Err(BodyError::ZeroQuota { set });
         }
@@ -105,7 +117,8 @@ impl TxnBody {
         let count_below = self.quotas.iter().map(|(set, quota)| Guard::CountBelow(*set, *quota));
         let unchanged_uses =
             self.unchanged_uses.iter().map(|(id, index)| Guard::UseUnchanged(*id, *index));
-        records.chain(unchanged_sets).chain(count_below).chain(unchanged_uses)
+        let uses_below = self.use_limits.iter().map(|(id, limit)| Guard::UsesBelow(*id, *limit));
+        records.chain(unchanged_sets).chain(count_below).chain(unchanged_uses).chain(uses_below)
     }
 
     fn guard_count(&self) -> usize {
@@ -113,6 +126,7 @@ impl TxnBody {
             + self.unchanged_sets.len()
             + self.quotas.len()
             + self.unchanged_uses.len()
+            + self.use_limits.len()
     }
 
     /// An upper bound of the txn's encoded size in a batch, without the shared guards.
@@ -123,6 +137,7 @@ impl TxnBody {
             + self.guard_count() * GUARD_NUMBER_BYTES
             + self.writes.len() * WRITE_BYTES
             + self.uses.len() * USE_BYTES
+            + self.counted.len() * COUNTED_BYTES
             + blobs
             + self.audit.commitment.len()
             + self.audit.ciphertext.len()
@@ -139,6 +154,7 @@ const GUARD_NUMBER_BYTES: usize = 3;
 /// A write without the blob: two record ids.
 const WRITE_BYTES: usize = 48;
 const USE_BYTES: usize = 28;
+const COUNTED_BYTES: usize = 56;
 const TXN_BYTES: usize = 128;
 
 /// Validates and encodes the writes and the audit entry that accompany a Raft membership change.
@@ -244,6 +260,13 @@ pub(crate) fn check_writes(writes: &[Write]) -> Result<(), BodyError> {
     Ok(())
 }
 
+pub(crate) fn check_counted(counted: &[CountedUse]) -> Result<(), BodyError> {
+    let is_valid = counted.len() <= MAX_GROUPS_PER_TXN
+        && counted.iter().all(CountedUse::is_valid)
+        && counted.is_sorted_by(|a, b| a.group < b.group);
+    if is_valid { Ok(()) } else { Err(BodyError::CountedUses) }
+}
+
 /// The reason why a txn is malformed. The proposer is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
@@ -256,6 +279,10 @@ pub enum BodyError {
     TooManyUses { count: usize },
     #[error("the quota for {set} is 0 and can never be met")]
     ZeroQuota { set: ChildSet },
+    #[error("a limit on uses is 0 and can never be met")]
+    ZeroLimit,
+    #[error("the counted uses are malformed, unsorted, or more than {MAX_GROUPS_PER_TXN}")]
+    CountedUses,
     #[error("the blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
     BlobTooLarge { record: RecordId, bytes: usize },
     #[error("the transaction writes {record} twice")]

@@ -7,10 +7,11 @@
 
 use std::fmt;
 
+use conclave_planted_bugs::Bug;
 use conclave_proto::store as proto;
 use conclave_proto::store::guard::Condition;
 
-use crate::{ChildSet, GuardDigest, Kind, RecordId, RecordIdError};
+use crate::{ChildSet, CounterId, GuardDigest, Kind, RecordId, RecordIdError};
 
 /// A precondition of a txn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +24,8 @@ pub(crate) enum Guard {
     CountBelow(ChildSet, u32),
     /// The record's last use has the given audit index. `None`: the record was never used.
     UseUnchanged(RecordId, Option<u64>),
+    /// The counter has fewer uses than the limit, at the time of the txn's decision.
+    UsesBelow(CounterId, u32),
 }
 
 impl Guard {
@@ -30,6 +33,7 @@ impl Guard {
         match self {
             Guard::Record(..) | Guard::SetUnchanged(..) | Guard::CountBelow(..) => true,
             Guard::UseUnchanged(..) => false,
+            Guard::UsesBelow(..) => Bug::LimitGuardRemembered.is_active(),
         }
     }
 
@@ -39,6 +43,7 @@ impl Guard {
             Guard::SetUnchanged(set, _) => FailedGuard::SetUnchanged(*set),
             Guard::CountBelow(set, _) => FailedGuard::CountBelow(*set),
             Guard::UseUnchanged(record, _) => FailedGuard::UseUnchanged(*record),
+            Guard::UsesBelow(counter, _) => FailedGuard::UsesBelow(*counter),
         }
     }
 
@@ -67,6 +72,10 @@ impl Guard {
             Guard::UseUnchanged(record, audit_index) => {
                 let record = record.to_bytes().to_vec();
                 on(Condition::UseUnchanged(proto::UseUnchanged { record, audit_index }))
+            }
+            Guard::UsesBelow(counter, limit) => {
+                let counter = Some(counter.to_proto());
+                on(Condition::UsesBelow(proto::UsesBelow { counter, limit }))
             }
         }
     }
@@ -126,6 +135,8 @@ pub enum FailedGuard {
     CountBelow(ChildSet),
     /// The record was used, or was deleted together with its last use.
     UseUnchanged(RecordId),
+    /// The counter has reached its limit.
+    UsesBelow(CounterId),
 }
 
 impl fmt::Display for FailedGuard {
@@ -135,6 +146,7 @@ impl fmt::Display for FailedGuard {
             FailedGuard::SetUnchanged(set) => write!(f, "the set of {set}"),
             FailedGuard::CountBelow(set) => write!(f, "the number of {set}"),
             FailedGuard::UseUnchanged(record) => write!(f, "the last use of {record}"),
+            FailedGuard::UsesBelow(_) => f.write_str("the count of a limit on uses"),
         }
     }
 }

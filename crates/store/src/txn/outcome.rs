@@ -11,7 +11,7 @@ use conclave_proto::store as proto;
 pub use conclave_proto::store::Rejection;
 
 use crate::limits::MAX_RESPONSE_BYTES;
-use crate::{ChildSet, FailedGuard, LogIndex, RecordId, Revision, TxnId};
+use crate::{ChildSet, CounterId, FailedGuard, LogIndex, RecordId, Revision, TxnId};
 
 /// The result of applying a txn. A resent txn gets the original outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +96,7 @@ fn conflict_to_proto(log_index: LogIndex, on: Option<FailedGuard>) -> proto::Con
         Some(FailedGuard::UseUnchanged(record)) => {
             conflict.use_unchanged = record.to_bytes().to_vec()
         }
+        Some(FailedGuard::UsesBelow(counter)) => conflict.uses_below = Some(counter.to_proto()),
     }
     conflict
 }
@@ -104,12 +105,16 @@ fn parse_failed_guard(conflict: &proto::Conflict) -> Result<Option<FailedGuard>,
     let parse_set = |set| ChildSet::parse(set).map_err(|_| OutcomeError::Conflict);
     let parse_record = |bytes| RecordId::parse(bytes).map_err(|_| OutcomeError::Conflict);
     let proto::Conflict { record, set_unchanged, count_below, use_unchanged, .. } = conflict;
-    Ok(Some(match (record.as_slice(), set_unchanged, count_below, use_unchanged.as_slice()) {
-        ([], None, None, []) => return Ok(None),
-        (record, None, None, []) => FailedGuard::Record(parse_record(record)?),
-        ([], Some(set), None, []) => FailedGuard::SetUnchanged(parse_set(set)?),
-        ([], None, Some(set), []) => FailedGuard::CountBelow(parse_set(set)?),
-        ([], None, None, record) => FailedGuard::UseUnchanged(parse_record(record)?),
+    let counter = &conflict.uses_below;
+    Ok(Some(match (&record[..], set_unchanged, count_below, &use_unchanged[..], counter) {
+        ([], None, None, [], None) => return Ok(None),
+        (record, None, None, [], None) => FailedGuard::Record(parse_record(record)?),
+        ([], Some(set), None, [], None) => FailedGuard::SetUnchanged(parse_set(set)?),
+        ([], None, Some(set), [], None) => FailedGuard::CountBelow(parse_set(set)?),
+        ([], None, None, record, None) => FailedGuard::UseUnchanged(parse_record(record)?),
+        ([], None, None, [], Some(counter)) => {
+            FailedGuard::UsesBelow(CounterId::parse(counter).ok_or(OutcomeError::Conflict)?)
+        }
         _ => return Err(OutcomeError::Conflict),
     }))
 }
@@ -132,7 +137,7 @@ impl From<proto::Revision> for Revision {
 pub enum OutcomeError {
     #[error("the outcome is empty")]
     Empty,
-    #[error("the conflict does not name exactly one valid record or child set")]
+    #[error("the conflict does not name exactly one valid record, child set or counter")]
     Conflict,
     #[error("the stored response has {bytes} bytes, more than {MAX_RESPONSE_BYTES}")]
     ResponseTooLong { bytes: usize },

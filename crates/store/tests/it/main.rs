@@ -5,6 +5,7 @@
 mod apply;
 mod child_sets;
 mod common;
+mod counters;
 mod feature_level;
 mod golden;
 mod model;

@@ -10,8 +10,8 @@ use conclave_proto::store::command::Op;
 use conclave_proto::store::snapshot_item::Item;
 use conclave_store::limits::MAX_BATCH_BYTES;
 use conclave_store::{
-    BatchBuilder, ChildSet, GuardDigest, Kind, MemoryStore, Outcome, RecordId, Rejection, Restorer,
-    State, TxnId, View, Write, member_change,
+    BatchBuilder, ChildSet, CounterId, GuardDigest, Kind, MemoryStore, Outcome, RecordId,
+    Rejection, Restorer, State, TxnId, View, Write, member_change,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -63,7 +63,8 @@ fn arb_txn() -> impl Strategy<Value = TestTxn> {
         vec((0u8..4, 1u32..4), 0..2),
     );
     let writes = vec((0..RECORDS, arb_write()), 0..4);
-    let uses = vec((0..RECORDS, 0u32..9), 0..3);
+    let uses =
+        (vec((0..RECORDS, 0u32..9), 0..3), option::weighted(0.3, (0u8..2, 0u64..2, 1u32..4)));
     let skew = prop_oneof![8 => Just(0), 1 => -7_000i64..7_000];
     let name = (0u64..4, 1u64..30, skew, option::of(0u8..4));
     (name, guards, sets, writes, uses).prop_map(
@@ -72,7 +73,7 @@ fn arb_txn() -> impl Strategy<Value = TestTxn> {
             guards,
             (unchanged_sets, count_below),
             writes,
-            uses,
+            (uses, counted),
         )| {
             let mut t = txn(sequence).in_session(session).at(NOW.saturating_add_signed(skew));
             for (id, blob) in guards {
@@ -96,6 +97,9 @@ fn arb_txn() -> impl Strategy<Value = TestTxn> {
             }
             for (id, operation) in uses {
                 t = t.uses(record(id), operation);
+            }
+            if let Some((group, limit, uses_max)) = counted {
+                t = t.counts(CounterId { group: [group; 16], limit }, uses_max);
             }
             match idempotency_key {
                 Some(idempotency_key) => {

@@ -6,8 +6,8 @@ use crate::common::{NOW, TestTxn};
 use conclave_crypto::sha256;
 use conclave_store::limits::MAX_DECISION_SKEW_MS;
 use conclave_store::{
-    BlobDigest, ChildSet, FailedGuard, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
-    RecordUse, Rejection, Revision, TimeMs, TxnId, Write, WriteOp,
+    BlobDigest, ChildSet, CounterId, FailedGuard, GuardDigest, LastUse, LogIndex, Outcome,
+    RecordId, RecordUse, Rejection, Revision, TimeMs, TxnId, Write, WriteOp,
 };
 
 /// A log entry. The value ranges are small, so txns collide often.
@@ -45,6 +45,8 @@ pub struct Model {
     /// The additions and removals of every set since the set was last empty.
     pub changes: BTreeMap<ChildSet, Vec<(u8, RecordId)>>,
     pub uses: BTreeMap<RecordId, LastUse>,
+    /// The step of each counted use. All times of the model lie within an hour.
+    pub counters: BTreeMap<CounterId, Vec<u64>>,
     pub sessions: BTreeMap<u64, u64>,
     pub outcomes: BTreeMap<TxnId, Outcome>,
     pub idempotency_keys: BTreeMap<[u8; 32], StoredResponse>,
@@ -95,6 +97,11 @@ impl Model {
             .map(|(id, _)| FailedGuard::Record(*id))
             .or(unchanged.map(|(set, _)| FailedGuard::SetUnchanged(*set)))
             .or(t.body.quotas.iter().find(full).map(|(set, _)| FailedGuard::CountBelow(*set)));
+        let is_reached = |(id, limit): &(&CounterId, &u32)| {
+            self.counters.get(id).map_or(0, Vec::len) >= **limit as usize
+        };
+        let reached = t.body.use_limits.iter().find(is_reached);
+        let failed = failed.or(reached.map(|(id, _)| FailedGuard::UsesBelow(*id)));
         let known = t
             .body
             .idempotency_key
@@ -111,6 +118,10 @@ impl Model {
         } else {
             let at = Revision { log_index, position };
             self.write(&t.body.writes, &t.body.uses);
+            for counted in t.body.use_limits.keys() {
+                self.counters.retain(|id, _| id.group != counted.group || id == counted);
+                self.counters.entry(*counted).or_default().push(t.body.now_ms / 300_000);
+            }
             self.audited.push((t.id.session, t.id.sequence));
             if let Some(idempotency_key) = t.body.idempotency_key {
                 let response = t.body.response.clone();
@@ -168,6 +179,20 @@ impl Model {
 
     /// Reference implementation of the state digest, without caching.
     pub fn digest(&self) -> [u8; 32] {
+        if self.counters.is_empty() {
+            return self.digest_without_counters();
+        }
+        let leaves = self.counters.iter().map(|(id, steps)| {
+            let newest = *steps.iter().max().unwrap();
+            let count = |age| steps.iter().filter(|step| **step + age == newest).count() as u32;
+            let counts: Vec<_> = (0..14).flat_map(|age| count(age).to_be_bytes()).collect();
+            [&[0][..], &id.group, &id.limit.to_be_bytes(), &newest.to_be_bytes(), &counts].concat()
+        });
+        let counters = root_of_bytes("counters-bucket", "counters", leaves);
+        sha256(&[b"conclave/store/state/v3", &self.digest_without_counters(), &counters])
+    }
+
+    fn digest_without_counters(&self) -> [u8; 32] {
         let records = self.records.iter().map(|(id, blob)| (*id, sha256(&[blob]).to_vec()));
         let records = root("bucket", "state", records);
         if self.parents.is_empty() && self.uses.is_empty() {
@@ -197,12 +222,15 @@ impl Model {
 
 /// The root of a two-level Merkle tree. The leaves must be sorted by record id.
 fn root(bucket: &str, root: &str, leaves: impl Iterator<Item = (RecordId, Vec<u8>)>) -> [u8; 32] {
+    root_of_bytes(bucket, root, leaves.map(|(id, leaf)| [&id.to_bytes()[..], &leaf].concat()))
+}
+
+fn root_of_bytes(bucket: &str, root: &str, leaves: impl Iterator<Item = Vec<u8>>) -> [u8; 32] {
     let tag = |name: &str| format!("conclave/store/{name}/v1").into_bytes();
     let mut buckets: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
-    for (id, leaf) in leaves {
-        let bytes = id.to_bytes();
+    for bytes in leaves {
         let prefix = u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]) >> 4;
-        buckets.entry(prefix).or_default().extend([&bytes[..], &leaf].concat());
+        buckets.entry(prefix).or_default().extend(bytes);
     }
     let hash = |bytes: &Vec<u8>| sha256(&[&tag(bucket), bytes]);
     let bytes = buckets.iter().flat_map(|(n, b)| [&n.to_be_bytes()[..], &hash(b)].concat());

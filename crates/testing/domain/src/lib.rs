@@ -48,6 +48,8 @@ struct DomainState {
     info: DomainInfo,
     entries: Vec<audit::Entry>,
     outage: Option<fn() -> RequestError>,
+    /// `None`: the system's clock.
+    time_ms: Option<u64>,
     stalled_request_id: Option<String>,
 }
 
@@ -141,6 +143,11 @@ impl TestDomain {
     /// Fails every request with this error, until the next call.
     pub fn set_outage(&self, error: Option<fn() -> RequestError>) {
         self.lock().outage = error;
+    }
+
+    /// Stops the clock of the decisions at this Unix time.
+    pub fn set_time(&self, time_ms: u64) {
+        self.lock().time_ms = Some(time_ms);
     }
 
     /// Leaves the request with this id unanswered for ever.
@@ -261,6 +268,7 @@ impl DomainState {
             info: DomainInfo { name: input.domain_name, account: input.account },
             entries: Vec::new(),
             outage: None,
+            time_ms: None,
             stalled_request_id: None,
         }
     }
@@ -271,7 +279,7 @@ impl DomainState {
             keyring: &self.keyring,
             cache: &self.cache,
             entropy: &mut self.entropy,
-            now_ms: now_ms(),
+            now_ms: self.time_ms.unwrap_or_else(now_ms),
             node: "n1",
             region: NAME,
             member_region: None,

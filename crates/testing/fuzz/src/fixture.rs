@@ -82,6 +82,7 @@ pub(crate) fn caller(principal: &str) -> Caller {
         source_address: "192.0.2.1:4711".to_owned(),
         proxy_address: None,
         user_agent: None,
+        reason: None,
         request_id: RequestId::parse("request-1").expect("a request id"),
         retry_of: None,
     }

@@ -12,6 +12,7 @@ from integrations.tests.console import browser
 from integrations.tests.console.actions import OTHER_ACCOUNT
 from integrations.tests.console.erasure import check_destroyed_key
 from integrations.tests.console.key_pages import BACKUPS, check_key_pages
+from integrations.tests.console.limits import check_limits
 from integrations.tests.console.session import Session, start_console
 
 NEEDS = browser.PROGRAMS
@@ -44,6 +45,7 @@ def main():
         check_key_pages(open_tab(start_console()), "billing", amy)
         count_stored_keys(open_tab(start_console()), cluster)
         check_destroyed_key(open_tab(start_console()))
+        check_limits(open_tab(start_console()), cluster)
         tab.press("Sign out")
         tab.see("Your session has ended")
         assert "payments" not in tab.text()

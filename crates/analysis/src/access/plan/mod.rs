@@ -24,6 +24,7 @@ use super::{
     manifest::{InvalidPlan, Manifest, PrincipalTable},
     model::Model,
     step::{Call, Step},
+    use_counts::warn_of_lost_counts,
     wording::settings_text,
 };
 use crate::text::{canonical, diff, printable};
@@ -172,7 +173,8 @@ impl Plan {
             }),
         };
         self.push_role(&name, call, &old_text, &new_text)?;
-        self.model.roles.insert(name, Arc::clone(role));
+        let old = self.model.roles.insert(name, Arc::clone(role));
+        self.warnings.extend(old.and_then(|old| warn_of_lost_counts(&old, role)));
         Ok(())
     }
 
@@ -238,10 +240,8 @@ impl Plan {
             });
             self.push_principal(name, call, &list_text("role", &old.roles), &new[0])?;
         }
-        let temporary_roles = old.temporary_roles;
-        self.model
-            .principals
-            .insert(name.to_owned(), v1::PrincipalInfo { temporary_roles, ..principal });
+        let v1::PrincipalInfo { roles, tags, .. } = principal;
+        self.model.principals.insert(name.to_owned(), v1::PrincipalInfo { roles, tags, ..old });
         Ok(())
     }
 

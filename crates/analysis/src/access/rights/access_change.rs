@@ -74,6 +74,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::CreateAccessKey
         | A::AddAccountOperator
         | A::ResumeAccount
+        | A::ResumePrincipal
         | A::RenewCertificate
         | A::AssumeRoleWithWebIdentity
         | A::UpdateIssuerKeys
@@ -123,6 +124,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::DeletePrincipal
         | A::RemoveAccount
         | A::SuspendAccount
+        | A::SuspendPrincipal
         | A::DeleteAccessKey
         | A::DeleteApproval
         | A::RemoveIssuer

@@ -62,7 +62,10 @@ impl Split<'_> {
         let action = self.action.to_ascii_lowercase();
         let mut clauses = Vec::new();
         for (number, statement) in (1..).zip(&policy.statements) {
-            if !statement.matches_action(&action) || statement.conditions.iter().any(never_holds) {
+            if statement.effect == StatementEffect::Alert
+                || !statement.matches_action(&action)
+                || statement.conditions.iter().any(never_holds)
+            {
                 continue;
             }
             let mut fixed = Statement { conditions: Vec::new(), ..statement.clone() };

@@ -13,7 +13,7 @@ use conclave_proto::audit::Entry;
 use conclave_proto::v1::{GrantListEntry, PrincipalInfo};
 
 use super::clause::{Clause, Probe, Split};
-use crate::access::model::{Key, Model, to_pairs};
+use crate::access::model::{Key, Model, is_stopped, to_pairs};
 
 /// Whether a name in the audit log matches the `oidc/ISSUER/SUBJECT` of a trust.
 pub(crate) fn is_trusted(pattern: &str, name: &str) -> bool {
@@ -169,9 +169,13 @@ impl Question<'_> {
         let (key_allows, key_denies): (Vec<_>, Vec<_>) =
             self.of_key.iter().filter(applies).partition(is_allow);
 
-        let Some(exceptions) = deny_exceptions(key_denies.into_iter().chain(role_denies)) else {
+        let Some(mut exceptions) = deny_exceptions(key_denies.into_iter().chain(role_denies))
+        else {
             return BTreeSet::new();
         };
+        if is_stopped(principal) {
+            exceptions.conditions.push("if an operator ends the suspension".to_owned());
+        }
         let mut routes = Vec::new();
         for allow in key_allows {
             match allow.suffices(&probe) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, mem, path::PathBuf};
 
 use clap::Args;
-use conclave_analysis::access::{Call, Kinds, Manifest, Model, Plan, ReplayReport, Step};
+use conclave_analysis::access::{Call, Kinds, Manifest, Model, Plan, Replay, ReplayReport, Step};
 use conclave_client::Client;
 use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{list_violations, load, load_links, load_rules};
@@ -235,7 +235,7 @@ async fn try_replay(
     }
     let since_ms = now_ms().saturating_sub(REPLAY_DAYS * DAY_MS);
     let source = app.audit_source(client).await?;
-    except(ACCESS_DENIED, replay(&source, current, planned, since_ms).await)
+    except(ACCESS_DENIED, replay(&source, Replay::new(current, planned), since_ms).await)
 }
 
 fn refusal(plan: &Plan, report: Option<&ReplayReport>, args: &ApplyArgs) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::Args;
-use conclave_analysis::access::{Kinds, Model, Plan, ReplayReport};
+use conclave_analysis::access::{Kinds, Plan, Replay, ReplayReport};
 use conclave_inspect::access::{self, load};
 use conclave_inspect::audit::AuditSource;
 
@@ -34,7 +34,8 @@ pub(super) async fn run(app: &App, args: &ReplayArgs) -> Result<(), CliError> {
     let current = app.wait("reading the cluster", load(&client, Kinds::ALL, &manifest)).await?;
     let planned = Plan::new(&current, &manifest, args.prune)?.model;
     let since_ms = args.since.ms(SystemTime::now());
-    let report = app.wait("replaying", replay(&source, current, planned, since_ms)).await?;
+    let fold = Replay::new(current, planned).with_all_limits();
+    let report = app.wait("replaying", replay(&source, fold, since_ms)).await?;
     app.show(&report.to_json(), |out| write!(out, "{}", report.to_text()))?;
     report.breakage().map_or(Ok(()), |breakage| Err(CliError::NotDone(breakage)))
 }
@@ -42,13 +43,11 @@ pub(super) async fn run(app: &App, args: &ReplayArgs) -> Result<(), CliError> {
 /// Replays, and shows the progress.
 pub(super) async fn replay(
     source: &AuditSource,
-    current: Model,
-    planned: Model,
+    fold: Replay,
     since_ms: u64,
 ) -> Result<ReplayReport, CliError> {
     let mut progress = Progress::start();
-    let replaying = access::replay(source, current, planned, since_ms, |state| {
-        progress.update(|| state.to_string())
-    });
+    let replaying =
+        access::replay(source, fold, since_ms, |state| progress.update(|| state.to_string()));
     Ok(replaying.await?)
 }

@@ -1,6 +1,7 @@
 //! `conclave policy simulate`: decides an imagined request on this machine.
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     time::SystemTime,
@@ -8,7 +9,7 @@ use std::{
 
 use clap::Args;
 use conclave_analysis::access::{
-    Check, Kinds, Model, Plan, check_json, check_text, decided_by_text,
+    Check, Kinds, Model, Plan, alerts_text, check_json, check_text, decided_by_text,
 };
 use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
@@ -18,7 +19,7 @@ use conclave_kms::stored_keys::endangers_stored_keys;
 use conclave_policy::{CONCLAVE_ACTIONS, ConditionKey, Context, KMS_ACTIONS, ValueType};
 use conclave_proto::{
     audit::{self, AccessCheck, ConditionValue, Entry},
-    v1::GetKeyLastUsageRequest,
+    v1::{GetKeyLastUsageRequest, ListPrincipalsRequest},
 };
 use serde_json::json;
 
@@ -27,6 +28,7 @@ use crate::{
     app::App,
     error::CliError,
     key_arg::{OptionalKeyArg, describe_key, is_alias},
+    output::printable,
     time::{FutureTime, parse_seconds},
     values::Pair,
 };
@@ -72,7 +74,7 @@ pub(crate) struct SimulateArgs {
 }
 
 pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> {
-    let values = args.condition_values()?;
+    let mut values = args.condition_values()?;
     let manifest = args.dir.as_deref().map(read_manifest).transpose()?.unwrap_or_default();
     let client = app.client_without_request_id()?;
     let current = app.wait("reading the cluster", load(&client, Kinds::ALL, &manifest)).await?;
@@ -121,6 +123,12 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
             days_since_use = Some(0);
         }
     }
+    let is_count_given = !values.get(&ConditionKey::UsesInHour).is_empty();
+    let mut counts = BTreeMap::new();
+    if !is_count_given && args.at.is_none() && ConditionKey::UsesInHour.applies_to(args.action) {
+        counts = fetch_counts(&client, &current, &args.principal).await?;
+        counts.iter().for_each(|(statement, uses)| values.insert_uses(statement.clone(), *uses));
+    }
     let decision = model.explain(&Check {
         entry: &entry,
         action: args.action,
@@ -131,20 +139,40 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
         member_region: None,
         values: &values,
     });
-    let values = decision.values.into_iter();
+    let watches = decision.watches.iter();
+    let alerts = watches.clone().filter(|it| it.applies_after(values.uses(|| it.name.clone())));
+    let alerts: Vec<_> = alerts.map(|it| it.name.as_str()).collect();
+    for limit in watches.filter(|it| it.limit.is_some() && !counts.contains_key(&it.name)) {
+        if !is_count_given {
+            app.print_warning(&printable(&format!(
+                "warning: the answer assumes no earlier use for {}; give another count with --value {}=NUMBER",
+                limit.name,
+                ConditionKey::UsesInHour
+            )));
+        }
+    }
+    let read = decision.values.into_iter();
+    let read = read.filter(|(key, _)| is_count_given || *key != ConditionKey::UsesInHour);
+    let counted = counts.iter().map(|(statement, uses)| ConditionValue {
+        key: format!("{} {statement}", ConditionKey::UsesInHour),
+        values: vec![uses.to_string()],
+    });
     let check = AccessCheck {
         action: args.action.to_owned(),
         resource,
-        values: values
+        values: read
             .map(|(key, values)| ConditionValue { key: key.to_string(), values })
+            .chain(counted)
             .collect(),
         allowed: decision.allowed,
         explanation: decision.explanation,
     };
     let mut json = check_json(&check);
     json["decided_by"] = json!(decision.decided_by);
+    json["alerts"] = json!(alerts);
     app.show(&json, |out| {
-        write!(out, "{}{}", check_text(&check), decided_by_text(&decision.decided_by))
+        write!(out, "{}{}", check_text(&check), decided_by_text(&decision.decided_by))?;
+        write!(out, "{}", alerts_text(alerts.iter().copied()))
     })?;
     match check.allowed {
         true => Ok(()),
@@ -231,6 +259,23 @@ fn require_own_principal(model: &Model, name: &str) -> Result<(), CliError> {
          requests of another account cannot be simulated, because its roles are unknown here. \
          `conclave key who-can KEY` shows what your key allows that account"
     )))
+}
+
+/// The uses that count against the limits in the principal's roles now, by statement.
+async fn fetch_counts(
+    client: &Client,
+    current: &Model,
+    principal: &str,
+) -> Result<BTreeMap<String, u32>, CliError> {
+    let mut policies = current.roles.values().flat_map(|role| role.identity_policies());
+    let has_limits = policies.any(|owner| owner.policy.use_limits().next().is_some());
+    if !has_limits || !current.principals.contains_key(principal) {
+        return Ok(BTreeMap::new());
+    }
+    let limits_of = principal.to_owned();
+    let request = ListPrincipalsRequest { limit: Some(1), limits_of, ..Default::default() };
+    let limits = client.list_principals(request).await?.value.limits;
+    Ok(limits.into_iter().map(|limit| (limit.statement, limit.uses)).collect())
 }
 
 /// Returns the ARN of a key, and loads the key unless the model has the key.

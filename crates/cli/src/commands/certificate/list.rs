@@ -19,7 +19,7 @@ use crate::output::table;
 use crate::time::{FutureTime, now_ms, utc};
 
 /// Certificates are valid from 5 minutes before their issuance.
-const BACKDATED_MS: u64 = 5 * 60_000;
+pub(crate) const BACKDATED_MS: u64 = 5 * 60_000;
 /// The time in which the users of a renewed file change to the new certificate.
 const CHANGEOVER_MS: u64 = 60_000;
 

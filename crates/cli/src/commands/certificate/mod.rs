@@ -4,7 +4,7 @@
 mod ca;
 mod enrol;
 pub(crate) mod enrolments;
-mod list;
+pub(crate) mod list;
 mod renew;
 mod revoke;
 mod token;

@@ -15,6 +15,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct DataKeyArgs {
     #[command(flatten)]
     key: KeyArg,

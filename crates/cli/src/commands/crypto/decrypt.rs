@@ -24,6 +24,7 @@ const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
 const CIPHERTEXT_HINT: &str = "the cluster takes only its own small ciphertexts. `conclave decrypt` also reads messages of the AWS Encryption SDK with key commitment";
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct DecryptArgs {
     #[command(flatten)]
     key: OptionalKeyArg,

@@ -24,6 +24,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct ReEncryptArgs {
     /// The new key: an id, an ARN, or an alias with or without `alias/`. By default, each
     /// ciphertext keeps its key, which must belong to your account.

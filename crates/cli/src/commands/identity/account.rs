@@ -14,6 +14,7 @@ use conclave_proto::v1::{
 use serde_json::{Value, json};
 
 use super::suspension::{self, SuspendArgs};
+use crate::commands::principal::marked_name;
 use crate::{
     app::App,
     commands::certificate::token_file::TokenFile,
@@ -152,13 +153,14 @@ pub(crate) async fn whoami(app: &App) -> Result<(), CliError> {
         "roles": principal.roles,
         "marked": principal.marked,
         "temporary_roles": temporary,
+        "suspended_ms": Some(principal.suspended_ms).filter(|ms| *ms != 0),
     });
     let account = match account_name {
         Some(name) => format!("{name} ({})", identity.account),
         None => identity.account.clone(),
     };
     let text = lines([
-        ("principal", principal.name.clone() + if principal.marked { " (person)" } else { "" }),
+        ("principal", marked_name(principal)),
         ("arn", identity.arn.clone()),
         ("account", account),
         ("roles", or_dash(&[principal.roles.clone(), temporary].concat().join(", "))),

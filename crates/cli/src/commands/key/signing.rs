@@ -50,6 +50,7 @@ pub(crate) struct PublicKeyArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct SignArgs {
     #[command(flatten)]
     key: KeyArg,
@@ -85,6 +86,7 @@ impl SignArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct MacArgs {
     #[command(flatten)]
     key: KeyArg,

@@ -18,6 +18,7 @@ const PASSWORD_FILE: Limit =
     Limit { kind: "a password", bytes_max: 4096, hint: "the file must have only the password" };
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct ImportArgs {
     #[command(flatten)]
     key: KeyArg,

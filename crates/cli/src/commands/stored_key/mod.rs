@@ -94,6 +94,7 @@ pub(crate) enum StoredKeyCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(arg = crate::reason::reason_option())]
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     key: KeyArg,

@@ -24,7 +24,7 @@ import { removeButton, revokeButton, roleButton } from "./changes.mjs";
 import { certificateState, signInCell, signInWarnings } from "./credentials.mjs";
 import { actionsCell, isOpenToken, keyCell, stepList, tokenStep } from "./parts.mjs";
 
-/** @import { Certificate, Principal } from "../../calls.d.ts" */
+/** @import { Certificate, Limit, Principal } from "../../calls.d.ts" */
 /** @import { CallOptions } from "../../server.mjs" */
 /** @import { Child } from "../../ui/dom.mjs" */
 /** @import { Visit } from "../../ui/visit.mjs" */
@@ -51,7 +51,11 @@ export function principalView(visit) {
  * @param {CallOptions} options
  */
 async function cards(visit, name, options) {
-  const { principal, certificates, has_let_in, offline_steps } = await call("principals/show", { name }, options);
+  const { principal, certificates, has_let_in, limits, offline_steps } = await call(
+    "principals/show",
+    { name },
+    options,
+  );
   const credentials = certificates
     ? [
         card("Certificates", certificateTable(visit, certificates, has_let_in)),
@@ -73,6 +77,12 @@ async function cards(visit, name, options) {
   }
   const isOwn = name === visit.session.principal;
   return [
+    principal.suspended_ms > 0 &&
+      notice(
+        "bad",
+        `Suspended since ${utc(principal.suspended_ms)} UTC`,
+        commandOnly("Its credentials and grants do not work.", "conclave principal resume NAME"),
+      ),
     signInWarnings(principal),
     h(
       "div.columns",
@@ -80,11 +90,45 @@ async function cards(visit, name, options) {
       card("Details", details(principal, has_let_in), !isOwn && removeButton(visit, name, has_let_in)),
       card("Roles", roles(visit, principal, isOwn)),
     ),
+    limits.length > 0 && [card("Limits", limitTable(limits)), alertsCard(visit, name)],
     credentials,
     card(
       "Keys that it can use",
       panel(visit, (inner) => usableKeys(visit, name, "", inner)),
     ),
+  ];
+}
+
+/**
+ * @param {Visit} visit
+ * @param {string} name
+ */
+function alertsCard(visit, name) {
+  const search = { principal: name, requests: "alerts" };
+  const inAudit = { ...visit, path: "audit", query: new URLSearchParams(search) };
+  return card(
+    "Latest alerts",
+    panel(visit, (options) => entryList(inAudit, options, search)),
+    link("Alerts of all principals", "audit", { requests: "alerts" }),
+  );
+}
+
+/** @param {Limit[]} limits */
+function limitTable(limits) {
+  return [
+    table(
+      limits,
+      {
+        Statement: (it) => mono(it.statement),
+        Effect: (it) => it.effect,
+        "Uses in the last hour": (it) => [
+          `${it.uses} of ${it.uses_max} `,
+          it.uses >= it.uses_max && badge("reached", "bad"),
+        ],
+      },
+      "Its roles have no limit.",
+    ),
+    notes("A use counts for 60 to 65 minutes. A key's policy can have further limits."),
   ];
 }
 
@@ -130,6 +174,7 @@ function details(principal, hasLetIn) {
       "Second factor": principal.has_mfa ? badge("enrolled", "good") : "none",
       "Access keys": chips(principal.access_keys) || "none",
     }),
+    principal.suspended_ms === 0 && commandOnly("One command stops it at once.", "conclave principal suspend NAME"),
     commandOnly("The console does not change tags.", "conclave principal set-tags --help"),
     principal.access_keys.length > 0 && commandOnly("It does not delete access keys.", "conclave access-key delete ID"),
   ];

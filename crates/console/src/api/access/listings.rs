@@ -44,6 +44,8 @@ pub(in crate::api) struct Principal {
     /// The creator and the approvers of its token.
     enrolled_by: Vec<String>,
     is_marked: bool,
+    /// The start of its suspension; 0: none.
+    suspended_ms: u64,
     /// Null if the person may not list the certificates.
     sign_in: Option<SignIn>,
 }
@@ -59,7 +61,7 @@ pub(in crate::api) async fn principals(
     call: Call,
     PageRequest { marker }: PageRequest,
 ) -> CallResult<Page<Principal>> {
-    let request = ListPrincipalsRequest { limit: None, marker };
+    let request = ListPrincipalsRequest { marker, ..Default::default() };
     let page = call.client().list_principals(request).await?.value;
     let model = load(call.client(), Kinds::default(), &Manifest::default()).await?;
     let credentials = Credentials::read(&call, &model).await?;
@@ -127,6 +129,7 @@ impl Principal {
             created_ms: principal.created_ms,
             enrolled_by: enrolled_by.map(|it| it.principal.clone()).collect(),
             is_marked: principal.marked,
+            suspended_ms: principal.suspended_ms,
             sign_in: credentials.describe_sign_in(principal),
         }
     }

@@ -7,7 +7,8 @@ use conclave_inspect::enrolments::fetch_principals;
 use conclave_kms::calendar::Records;
 use conclave_proto::CaState;
 use conclave_proto::v1::{
-    CreatePrincipalRequest, DeletePrincipalRequest, SetPrincipalRolesRequest,
+    CreatePrincipalRequest, DeletePrincipalRequest, LimitUse, ListPrincipalsRequest,
+    SetPrincipalRolesRequest,
 };
 use serde::{Deserialize, Serialize};
 
@@ -51,8 +52,19 @@ pub(in crate::api) struct PrincipalDetails {
     principal: Option<Principal>,
     certificates: Option<Vec<Certificate>>,
     has_let_in: Vec<String>,
+    limits: Vec<Limit>,
     /// Null if the domain can make a token instead.
     offline_steps: Option<[Step; 2]>,
+}
+
+/// A limit in a role of the principal, with the uses that count now.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct Limit {
+    statement: String,
+    effect: String,
+    uses: u32,
+    uses_max: u32,
 }
 
 /// A name can have a token before it has a principal, and certificates after its removal.
@@ -73,12 +85,27 @@ pub(in crate::api) async fn show(
     let is_offline = principal.is_some() && inventory.is_some() && lacks_issuing_ca;
     let enrolments = Enrolments::new(principals, inventory.as_deref().unwrap_or_default());
     let has_let_in: Vec<_> = enrolments.with_consent_of(&name).map(|it| it.name.clone()).collect();
+    let limits = if principal.is_some() { fetch_limits(&call, &name).await? } else { Vec::new() };
     Ok(PrincipalDetails {
+        limits,
         principal: principal.map(|it| Principal::new(it, &credentials)),
         certificates,
         has_let_in,
         offline_steps: is_offline.then(|| certify_offline(&name, &call.domain)),
     })
+}
+
+async fn fetch_limits(call: &Call, name: &str) -> CallResult<Vec<Limit>> {
+    let request =
+        ListPrincipalsRequest { limit: Some(1), limits_of: name.to_owned(), ..Default::default() };
+    let limits = call.client().list_principals(request).await?.value.limits.into_iter();
+    let copy = |LimitUse { statement, effect, uses, uses_max }| Limit {
+        statement,
+        effect,
+        uses,
+        uses_max,
+    };
+    Ok(limits.map(copy).collect())
 }
 
 impl Action for CreateRequest {

@@ -7,17 +7,17 @@ use conclave_audit::accounts::explanation_part;
 use conclave_input::time::DAY_MS;
 use conclave_policy::{
     AccessRequest, ConditionKey, Context, DenyMeaning, Explanation, IdentityPolicy, Layer, Outcome,
-    Policies, Policy, Verdict, time_zone_data_version,
+    Policies, Policy, Watch,
 };
-use conclave_proto::audit::{AccessCheck, ConditionValue};
+use conclave_proto::audit::AccessCheck;
 
+use super::evaluation::Evaluation;
+use super::limits::{Counted, Match, Owner};
 use super::subject::Subject;
 use crate::engine::audit_fields::Target;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::{
-    BuiltInRole, Facts, KeyFacts, MEMBER_REGION, deny_meaning, is_protection,
-};
+use crate::model::access::{BuiltInRole, Facts, KeyFacts, deny_meaning, is_protection};
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{AliasName, KeyId};
@@ -52,15 +52,6 @@ pub(super) struct Check {
     pub(super) other_account: Option<String>,
     /// Whether the request names `other_account`, and no role of the subject does.
     pub(super) lacks_role_for_account: bool,
-}
-
-/// The verdict on a check, with the inputs.
-pub(super) struct Evaluation {
-    pub(super) verdict: Verdict,
-    context: Context,
-    approvals: u32,
-    reads_schedules: bool,
-    member_region: Option<String>,
 }
 
 impl Check {
@@ -197,6 +188,9 @@ impl Check {
         let policies = self.policies(txn, subject, &identity)?;
         let keys = policies.all_condition_keys();
         evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
+        for (name, uses) in evaluation.matches.iter().filter_map(Match::count) {
+            evaluation.context.insert_uses(name.to_owned(), uses);
+        }
         let request = self.request(&subject.domain(txn.domain).account, subject);
         let is_explicit = matches!(evaluation.verdict.outcome, Outcome::ExplicitDeny(_));
         let has_grant = is_explicit && self.find_grant(txn, subject)?.is_some();
@@ -243,8 +237,40 @@ impl Check {
         {
             verdict = policies.evaluate(&request, &context, Some(&grant.to_string()));
         }
+        let mut matches = Vec::new();
+        if verdict.outcome == Outcome::Allow {
+            for watch in policies.find_watches(&request, &context) {
+                let owner = self.owner_of(&watch, subject, &policies, &request);
+                matches.extend(owner.map(|owner| Match::read(txn, watch, &owner)));
+            }
+            verdict = matches.iter().find_map(Match::denial).unwrap_or(verdict);
+        }
         let member_region = txn.member_region.map(str::to_owned);
-        Ok(Evaluation { verdict, context, approvals, reads_schedules, member_region })
+        Ok(Evaluation { verdict, matches, context, approvals, reads_schedules, member_region })
+    }
+
+    /// `None` for the policy of a key that does not exist yet, and so has no uses.
+    fn owner_of<'a>(
+        &self,
+        watch: &Watch,
+        subject: &Subject,
+        policies: &Policies<'a>,
+        request: &AccessRequest<'a>,
+    ) -> Option<Owner<'a>> {
+        let Some(role) = &watch.role else {
+            return Some(Owner {
+                account: request.resource_account,
+                counted: Counted::Key(self.key_id()?),
+                policies: vec![(None, policies.key_policy?)],
+            });
+        };
+        let of_role = policies.identity.iter().filter(|owner| owner.role == role);
+        let principal = (!subject.is_session).then_some(request.principal);
+        Some(Owner {
+            account: request.account,
+            counted: Counted::Holder { role: of_role.clone().next()?.role, principal },
+            policies: of_role.map(|owner| (Some(owner), owner.policy)).collect(),
+        })
     }
 
     pub(super) fn request<'a>(
@@ -361,40 +387,6 @@ impl Check {
             settings: &subject.settings,
             approvals: 0,
             mfa_age_seconds: subject.mfa_age_seconds,
-        }
-    }
-}
-
-impl Evaluation {
-    pub(super) fn is_allowed(&self) -> bool {
-        self.verdict.outcome == Outcome::Allow
-    }
-
-    pub(super) fn reads_approvals(&self) -> bool {
-        !self.context.get(&ConditionKey::Approvals).is_empty()
-    }
-
-    pub(super) fn audit_values(&self) -> Vec<ConditionValue> {
-        let mut kept = Vec::new();
-        for (key, values) in self.context.iter() {
-            kept.push(ConditionValue { key: key.to_string(), values: values.to_vec() });
-        }
-        if self.reads_schedules {
-            // During an upgrade, nodes can have different time zone rules.
-            let values = vec![time_zone_data_version().to_owned()];
-            kept.push(ConditionValue { key: "(time zone data)".to_owned(), values });
-        }
-        if let Some(region) = self.member_region.clone() {
-            kept.push(ConditionValue { key: MEMBER_REGION.to_owned(), values: vec![region] });
-        }
-        kept
-    }
-
-    /// The statements that decided, for the audit entry.
-    pub(super) fn into_reasons(self) -> Vec<String> {
-        match self.verdict.outcome {
-            Outcome::ImplicitDeny(_) => vec!["default:deny".to_owned()],
-            Outcome::Allow | Outcome::ExplicitDeny(_) => self.verdict.decided_by,
         }
     }
 }

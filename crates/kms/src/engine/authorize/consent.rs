@@ -9,7 +9,8 @@ use conclave_audit::parameters::{REPLACED_PERSON, SUCCESSOR};
 use conclave_pki::lineage::Lineage;
 use conclave_proto::{Feature, audit, record};
 
-use super::check::{Check, Evaluation, evaluate_all};
+use super::check::{Check, evaluate_all};
+use super::evaluation::Evaluation;
 use super::subject::Subject;
 use crate::engine::audit_fields::AuditFields;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
@@ -20,6 +21,8 @@ use crate::model::action::Action;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lapse {
     PrincipalRemoved,
+    /// The principal is suspended, or has been since.
+    Suspended,
     CertificateRevoked,
     /// A recovery may have undone the use of the consent, or its withdrawal.
     Recovered,
@@ -86,6 +89,7 @@ impl Tally {
 
 /// The consent that the caller gives with the present request.
 pub(crate) fn own_consent(txn: &mut TxnBuilder<'_>) -> Result<record::Consent, Abort> {
+    let principal = txn.reads.any_principal(&txn.caller.principal)?;
     let circumstances = record::Circumstances {
         time_ms: txn.now_ms,
         source_address: txn.caller.source_address.clone(),
@@ -93,6 +97,7 @@ pub(crate) fn own_consent(txn: &mut TxnBuilder<'_>) -> Result<record::Consent, A
         mfa_age_seconds: Subject::read(txn)?.and_then(|subject| subject.mfa_age_seconds),
         theft_ms: txn.reads.theft_ms()?,
         replaced_ms: txn.reads.replaced_ms(&txn.caller.principal)?,
+        suspension_changes: principal.map_or(0, |it| it.suspension_changes),
     };
     Ok(record::Consent {
         principal: txn.caller.principal.clone(),
@@ -110,6 +115,12 @@ pub(crate) fn recheck(
     let Some(mut subject) = Subject::read_other(txn, &consent.principal)? else {
         return Ok(Err(Lapse::PrincipalRemoved));
     };
+    let suspension_changes = consent.circumstances.as_ref().map_or(0, |it| it.suspension_changes);
+    if suspension_changes != subject.principal.suspension_changes
+        || subject.principal.is_stopped(txn.now_ms)
+    {
+        return Ok(Err(Lapse::Suspended));
+    }
     let replaced_ms = consent.circumstances.as_ref().map_or(0, |known| known.replaced_ms);
     if replaced_ms != subject.principal.replaced_ms || is_revoked(txn, consent)? {
         return Ok(Err(Lapse::CertificateRevoked));
@@ -125,6 +136,7 @@ pub(crate) fn recheck(
             mfa_age_seconds: Some(0),
             theft_ms,
             replaced_ms,
+            suspension_changes,
         },
         _ => return Ok(Err(Lapse::Recovered)),
     };

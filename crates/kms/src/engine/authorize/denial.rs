@@ -6,7 +6,8 @@
 
 use conclave_policy::{Layer, Outcome};
 
-use super::check::{Check, Evaluation};
+use super::check::Check;
+use super::evaluation::Evaluation;
 use super::subject::Subject;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::access::{
@@ -37,7 +38,14 @@ pub(super) fn unknown_principal(txn: &mut TxnBuilder<'_>, action: Action) -> Ref
         ),
     };
     let resource = txn.entry.resources.first().cloned().unwrap_or_else(|| "*".to_owned());
-    Refusal::Denied { principal, action: needed, resource, hint, approval_id: None }
+    Refusal::Denied {
+        principal,
+        action: needed,
+        resource,
+        hint,
+        approval_id: None,
+        is_by_limit: false,
+    }
 }
 
 /// Denies a caller of a further account a request that concerns the whole domain.
@@ -55,6 +63,7 @@ pub(crate) fn deny_outside_first_account(
         resource: "*".to_owned(),
         hint: format!("because {}", Scope::DOMAIN_ONLY),
         approval_id: None,
+        is_by_limit: false,
     })
 }
 
@@ -73,6 +82,7 @@ pub(super) fn lacks_people(
         resource: check.resource.clone(),
         hint: approval_hint.unwrap_or_else(|| "because it needs a second person".to_owned()),
         approval_id,
+        is_by_limit: false,
     }
 }
 
@@ -102,7 +112,12 @@ pub(super) fn denied(
     let tags_new_key = check.resource == "*" && check.action == Action::TagResource.policy_name();
     let statement = evaluation.verdict.decided_by.first().map_or("", String::as_str);
     let stored_keys = check.key_id().map_or(0, |key| txn.reads.unguarded_count_stored_keys(key));
+    let is_by_limit = evaluation.is_denied_by_limit();
     let hint = cause.unwrap_or_else(|| match evaluation.verdict.outcome {
+        Outcome::ExplicitDeny(Layer::KeyPolicy) if is_by_limit => {
+            explain("because the key policy allows no further use in this hour")
+        }
+        _ if is_by_limit => explain("because a role of the caller allows no further use in this hour"),
         _ if statement == EXEMPTION_PROTECTION => format!(
             "because the key is in use, and the tag {} would exempt it from the deletion protection. Give new keys the tag \
              when you create them. For this key, an operator must pause the protection",
@@ -153,5 +168,12 @@ pub(super) fn denied(
         _ => explain("because no identity policy allows the action"),
     });
     let resource = check.named.as_ref().unwrap_or(&check.resource).clone();
-    Refusal::Denied { principal, action: check.action.clone(), resource, hint, approval_id }
+    Refusal::Denied {
+        principal,
+        action: check.action.clone(),
+        resource,
+        hint,
+        approval_id,
+        is_by_limit,
+    }
 }

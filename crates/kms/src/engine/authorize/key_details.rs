@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use conclave_policy::{Outcome, Policies, Policy};
 
-use super::check::{Check, Evaluation, evaluate_all, read_meaning};
+use super::check::{Check, evaluate_all, read_meaning};
+use super::evaluation::Evaluation;
 use super::subject::Subject;
 use crate::engine::catalog::{Allowance, KeyOutline};
 use crate::engine::plan::DecideError;

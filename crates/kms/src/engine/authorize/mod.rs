@@ -6,6 +6,7 @@
 //!    The action's *scope* must admit the caller's account, whatever the policies say.
 //! 2. `check.rs` turns each resource of the request into a *check*, and evaluates the check.
 //!    `sharing.rs` admits a key of another account to a check.
+//!    `limits.rs` compares an allowed check with the limits on uses, and finds its alerts.
 //! 3. If a check fails only for lack of approvals, or the request needs a second person,
 //!    `approvals` counts the approvals of the request, or opens an approval request.
 //!
@@ -18,15 +19,18 @@ mod certificate;
 mod check;
 pub(crate) mod consent;
 mod denial;
+mod evaluation;
 mod grants;
 mod key_details;
 mod level_changes;
+pub(crate) mod limits;
 mod operators;
 mod planned;
 pub(crate) mod removals;
 pub(crate) mod session;
 mod sharing;
 mod subject;
+mod suspension;
 mod trust_plans;
 
 use conclave_proto::audit::AccessCheck;
@@ -35,14 +39,17 @@ pub(crate) use self::access_key::check_access_key;
 use self::approvals::{Approved, Demand};
 pub(crate) use self::approvals::{ROLE_POLICY_PARAMETER, tally_request};
 pub(crate) use self::certificate::check_certificate;
-use self::check::{Check, Evaluation, evaluate_all};
+use self::check::{Check, evaluate_all};
 pub(crate) use self::denial::deny_outside_first_account;
+use self::evaluation::Evaluation;
 pub(crate) use self::key_details::{DetailRights, KeyDetail};
 pub use self::level_changes::find_policy_changes;
+use self::limits::Matches;
 pub(crate) use self::operators::use_operator_approvals;
 pub(crate) use self::planned::{allows_use_of_new_key, check_lockout};
 pub(crate) use self::subject::MFA_SESSION_MS;
 use self::subject::Subject;
+pub(crate) use self::suspension::check_suspension;
 use super::audit_fields::AccessTargets;
 use super::plan::DecideError;
 use super::request::Request;
@@ -51,12 +58,13 @@ use crate::model::access::{BuiltInRole, EnrolmentRule};
 use crate::model::action::{Action, Scope};
 use crate::model::refusal::Refusal;
 
-/// Authorizes a request, and records the decision in the audit entry.
+/// Authorizes a request, and records the decision in the audit entry. Returns the limits and alerts
+/// that match it.
 pub(crate) fn authorize(
     txn: &mut TxnBuilder<'_>,
     request: &Request,
     targets: AccessTargets,
-) -> Result<(), Abort> {
+) -> Result<Matches, Abort> {
     let subject = Subject::read(txn)?;
     // An unknown principal is held too, because the recovery may have lost its record.
     let passes = |subject| passes_hold(subject, request.action());
@@ -76,6 +84,7 @@ pub(crate) fn authorize(
     let Approved { evaluations, lacks_people, mut hint, approval_id } =
         evaluate_with_approvals(txn, &subject, request, &checks, targets.documents)?;
     let mut refusal = None;
+    let mut matches = Matches::default();
     for (position, (check, mut evaluation)) in checks.iter().zip(evaluations).enumerate() {
         let mut explanation = String::new();
         if !evaluation.is_allowed() && refusal.is_none() {
@@ -86,6 +95,7 @@ pub(crate) fn authorize(
         let (allowed, values) = (evaluation.is_allowed(), evaluation.audit_values());
         let named = std::mem::take(&mut txn.entry.checks[position]);
         txn.entry.checks[position] = AccessCheck { allowed, values, explanation, ..named };
+        matches.0.append(&mut evaluation.matches);
         for reason in evaluation.into_reasons() {
             if !txn.entry.decided_by.contains(&reason) {
                 txn.entry.decided_by.push(reason);
@@ -98,10 +108,12 @@ pub(crate) fn authorize(
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
     let shared = checks.iter().filter(|check| check.other_account.is_some());
     txn.shared_keys = shared.filter_map(Check::key_id).collect();
-    match refusal {
-        Some(refusal) => Err(refusal.into()),
-        None => sharing::check_owners(txn, request.action(), &checks),
+    if let Some(refusal) = refusal {
+        matches.report_denials(txn);
+        return Err(refusal.into());
     }
+    sharing::check_owners(txn, request.action(), &checks)?;
+    Ok(matches)
 }
 
 fn evaluate_with_approvals(

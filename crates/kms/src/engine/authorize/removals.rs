@@ -19,9 +19,9 @@ use crate::model::removal::{Right, add_removal, count_of_others};
 pub(crate) fn record_removal(txn: &mut TxnBuilder<'_>, action: Action) -> Result<(), DecideError> {
     let Some(right) = Right::taken_by(action) else { return Ok(()) };
     // A script that repeats the present state must not end every approval. But whoever disables a
-    // key, suspends an account or disconnects a store again means it to stay so.
-    let is_repetition =
-        !txn.has_writes() && !matches!(right, Right::Use | Right::Accounts | Right::KeyStores);
+    // key, suspends a principal or an account, or disconnects a store again means it to stay so.
+    let is_repetition = !txn.has_writes()
+        && !matches!(right, Right::Use | Right::Activity | Right::Accounts | Right::KeyStores);
     if is_repetition || right == Right::Mark && parameter(&txn.entry, MARKED) == Some("true") {
         return Ok(());
     }

@@ -7,7 +7,8 @@
 
 use conclave_policy::AccessRequest;
 
-use super::check::{Check, Evaluation, evaluate_all};
+use super::check::{Check, evaluate_all};
+use super::evaluation::Evaluation;
 use super::subject::Subject;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};

@@ -73,12 +73,8 @@ impl Subject {
         principal: Arc<PrincipalRecord>,
         read_role: impl Fn(&mut Reads<'a>, Account, &str) -> Result<Option<Arc<Role>>, DecideError>,
     ) -> Result<Self, DecideError> {
-        let mut names: Vec<&String> = principal.roles.iter().collect();
-        names.extend(principal.temporary_roles(txn.now_ms).map(|held| &held.role));
-        names.sort();
-        names.dedup();
         let mut roles = Vec::new();
-        for name in names {
+        for name in principal.role_names(txn.now_ms) {
             roles.extend(read_role(&mut txn.reads, account, name)?);
         }
         Ok(Self {
@@ -98,11 +94,8 @@ impl Subject {
         self.other_domain.as_ref().unwrap_or(of_caller)
     }
 
-    /// Whether k operators have given the principal this role. They could rebuild the root key, so
-    /// neither missing approvers nor a key policy can keep the role from its own duties.
     pub(super) fn has_from_operators(&self, role: BuiltInRole, now_ms: u64) -> bool {
-        let mut held = self.principal.temporary_roles(now_ms);
-        held.any(|held| held.by_operators && held.role == role.name())
+        self.principal.has_from_operators(role, now_ms)
     }
 
     /// Adds the caller's roles to the audit entry.

@@ -45,7 +45,9 @@ use conclave_crypto::{Entropy, Secret};
 use conclave_proto::record;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainKeyError};
-use conclave_store::{ChildSet, GuardDigest, Kind, LastUse, RecordId, TimeMs, TxnBody, View};
+use conclave_store::{
+    ChildSet, CounterId, GuardDigest, Kind, LastUse, RecordId, TimeMs, TxnBody, View,
+};
 use prost::Message;
 
 pub(crate) use self::accounts::{ACCOUNT_INDEX, CallerAccount};
@@ -348,6 +350,17 @@ impl<'a> Reads<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The uses that count against a limit. `authorize/limits.rs` adds the guard.
+    pub(crate) fn unguarded_counted_uses(&self, counter: &CounterId, now_ms: u64) -> u32 {
+        self.view.counted_uses(counter, now_ms)
+    }
+
+    /// The number of guards so far.
+    pub(crate) fn guards_len(&self) -> usize {
+        let Self { guards, child_set_guards, count_limits, use_guards, .. } = self;
+        guards.len() + child_set_guards.len() + count_limits.len() + use_guards.len()
     }
 
     /// Puts all guards into `body`.

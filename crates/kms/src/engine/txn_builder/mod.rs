@@ -13,12 +13,13 @@
 
 mod key_stores;
 mod key_writes;
+mod limit_effects;
 mod stored_key_writes;
 
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use conclave_audit::annotation::{Annotations, attach_user_agent};
+use conclave_audit::annotation::{Annotations, attach_reason, attach_user_agent};
 use conclave_audit::entry::MAX_ITEMS;
 use conclave_audit::new_entry;
 use conclave_audit::packed::Dictionary;
@@ -32,6 +33,7 @@ use conclave_store::{Kind, RecordId, RecordUse, TxnBody, Write};
 use prost::Message;
 
 pub(crate) use self::key_stores::Device;
+pub(crate) use self::limit_effects::LimitEffects;
 pub(crate) use super::abort::Abort;
 use super::audit_fields::{AccessTargets, AuditFields};
 use super::cache::Cache;
@@ -82,6 +84,7 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) approvers: Vec<record::Consent>,
     /// Whether the authorization has accepted the request under a `Delegation`.
     pub(crate) is_delegated: bool,
+    pub(crate) limit_effects: LimitEffects,
     pub(super) is_dry_run: bool,
     /// `None` outside a decision.
     pub(super) store_answers: Option<&'a StoreAnswers>,
@@ -120,6 +123,7 @@ impl<'a> TxnBuilder<'a> {
             certificate_use: None,
             approvers: Vec::new(),
             is_delegated: false,
+            limit_effects: LimitEffects::default(),
             is_dry_run: false,
             store_answers: None,
             is_principal_unknown: false,
@@ -403,6 +407,9 @@ impl<'a> TxnBuilder<'a> {
         if reply.is_ok() {
             self.annotations.attach(&mut entry);
         }
+        if let Some(reason) = &self.caller.reason {
+            attach_reason(&mut entry, reason.as_str());
+        }
         // The user agent of an AWS SDK would add half to the entry of an Encrypt.
         if let Some(user_agent) = self.caller.user_agent.as_ref().filter(|_| fingerprint.is_some())
         {
@@ -420,12 +427,19 @@ impl<'a> TxnBuilder<'a> {
         let body = self.reads.add_to(TxnBody {
             writes: self.writes,
             uses: self.key_uses,
+            use_limits: self.limit_effects.guards,
+            counted: self.limit_effects.counted,
             idempotency_key,
             response: idempotency_record,
             ..TxnBody::new(self.now_ms, encrypted)
         });
         body.validate()?;
-        Ok(Plan { body, reply: reply.map(|(response, _)| response), refuses_credential: false })
+        Ok(Plan {
+            body,
+            reply: reply.map(|(response, _)| response),
+            refuses_credential: false,
+            alerted_accounts: self.limit_effects.alerts.into_values().collect(),
+        })
     }
 
     fn audit_entry(&mut self, refusal: Option<&Refusal>) -> audit::Entry {
@@ -439,9 +453,14 @@ impl<'a> TxnBuilder<'a> {
             let name = CALLER_ACCOUNT.to_owned();
             entry.parameters.push(audit::Pair { name, value: id.to_string() });
         }
-        // The largest destination context of a ReEncrypt can leave no room for the versions.
+        entry.parameters.extend(self.limit_effects.parameter());
+        // The largest destination context of a ReEncrypt can leave no room for the versions, nor
+        // then for an alert. Only the symmetric algorithm takes a context.
         if entry.parameters.len() > MAX_ITEMS {
             entry.parameters.retain(|pair| !is_key_version(pair));
+        }
+        if entry.parameters.len() > MAX_ITEMS {
+            entry.parameters.retain(|pair| pair.name != "DestinationEncryptionAlgorithm");
         }
         entry.outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome) as i32;
         entry.reason = refusal.map(Refusal::reason).unwrap_or_default();

@@ -209,6 +209,8 @@ impl<'a> Facts<'a> {
             // gets the version only after the decision, and a replay must not see it either.
             K::KeyVersion if entry.action == Action::GetStoredKey.name() => return None,
             K::KeyVersion => self.parameter_of_key(KEY_VERSION)?.to_owned(),
+            // Each limit has a count of its own.
+            K::UsesInHour => return None,
             K::SigningAlgorithm => parameter("SigningAlgorithm")?,
             K::MessageType => parameter("MessageType")?,
             K::MacAlgorithm => parameter("MacAlgorithm")?,

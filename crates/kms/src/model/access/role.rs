@@ -36,6 +36,7 @@ impl Role {
             check_name("policy", name)?;
             policies.push(Policy::parse(text, PolicyKind::Identity)?);
         }
+        Policy::check_limit_count(&policies)?;
         Ok(Self { info, policies })
     }
 

@@ -5,7 +5,7 @@ use conclave_proto::{record, v1};
 use prost::Message;
 
 use super::encoding::{RecordError, stored_tags, tag_pairs};
-use crate::model::access::enrolment_info;
+use crate::model::access::{BuiltInRole, enrolment_info};
 use crate::model::access_key::{AccessKey, AccessKeyId};
 use crate::model::account::Account;
 use crate::model::principal::{PrincipalName, Roles};
@@ -34,6 +34,10 @@ pub(crate) struct PrincipalRecord {
     /// Whether the principal has the mark of a person.
     pub(crate) marked: bool,
     pub(crate) mark_changed_ms: u64,
+    /// The start of the present suspension; 0: none.
+    pub(crate) suspended_ms: u64,
+    /// Grows when a suspension begins or ends. A change ends the principal's consents.
+    pub(crate) suspension_changes: u64,
 }
 
 impl PrincipalRecord {
@@ -65,6 +69,8 @@ impl PrincipalRecord {
             enrolment: stored.enrolment,
             marked: stored.marked,
             mark_changed_ms: stored.mark_changed_ms,
+            suspended_ms: stored.suspended_ms,
+            suspension_changes: stored.suspension_changes,
         }))
     }
 
@@ -94,6 +100,8 @@ impl PrincipalRecord {
             enrolment: self.enrolment.clone(),
             marked: self.marked,
             mark_changed_ms: self.mark_changed_ms,
+            suspended_ms: self.suspended_ms,
+            suspension_changes: self.suspension_changes,
         }
     }
 
@@ -134,6 +142,27 @@ impl PrincipalRecord {
         self.temporary_roles.iter().filter(move |role| !role.ended && now_ms < role.until_ms)
     }
 
+    /// The permanent roles, and the temporary roles in force at the Unix time; sorted and distinct.
+    pub(crate) fn role_names(&self, now_ms: u64) -> Vec<&String> {
+        let mut names: Vec<&String> = self.roles.iter().collect();
+        names.extend(self.temporary_roles(now_ms).map(|held| &held.role));
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Whether k operators have given the principal this role. They could rebuild the root key, so
+    /// neither missing approvers nor a key policy can keep the role from its own duties.
+    pub(crate) fn has_from_operators(&self, role: BuiltInRole, now_ms: u64) -> bool {
+        self.temporary_roles(now_ms).any(|held| held.by_operators && held.role == role.name())
+    }
+
+    /// Whether a suspension is in force. The role `operator` from k operators overrides it, because
+    /// a thief can suspend everybody who could end it.
+    pub(crate) fn is_stopped(&self, now_ms: u64) -> bool {
+        self.suspended_ms != 0 && !self.has_from_operators(BuiltInRole::Operator, now_ms)
+    }
+
     /// Whether the principal has proved a TOTP code once.
     pub(crate) fn has_mfa(&self) -> bool {
         self.totp.as_ref().is_some_and(|(_, totp)| totp.last_step != 0)
@@ -160,6 +189,8 @@ impl PrincipalRecord {
             temporary_roles: self.temporary_roles(now_ms).map(role_info).collect(),
             has_mfa: self.has_mfa(),
             enrolment: self.enrolment.as_ref().map(enrolment_info),
+            suspended_ms: self.suspended_ms,
+            is_suspension_overridden: self.suspended_ms != 0 && !self.is_stopped(now_ms),
             marked: self.marked,
         }
     }

@@ -64,9 +64,12 @@ impl Refusal {
             | Self::RoleExists { .. }
             | Self::MfaExists => Exception::AlreadyExists,
             Self::Denied { .. }
+            | Self::PrincipalSuspended { .. }
+            | Self::TooManyLimits { .. }
             | Self::AccessKeyExpired { .. }
             | Self::OwnRights { .. }
             | Self::OwnPrincipal { .. }
+            | Self::AppointedOperator { .. }
             | Self::StaleRoleSignatures
             | Self::NotApprover { .. }
             | Self::WrongMfaCode
@@ -147,6 +150,8 @@ impl Refusal {
                 RefusalCause::UnrecordedCertificate
             }
             Self::ClientsHeld => RefusalCause::ClientsHeld,
+            Self::Denied { is_by_limit: true, .. } => RefusalCause::UseLimit,
+            Self::PrincipalSuspended { .. } => RefusalCause::PrincipalSuspended,
             Self::Journal(refusal) => return refusal.cause(),
             Self::StoredKey(refusal) => return refusal.cause(),
             Self::KeyStore(refusal) => return refusal.cause(),
@@ -181,6 +186,7 @@ impl Refusal {
             Self::Certificate(refusal) => refusal.is_of_credential(),
             Self::Identity(refusal) => refusal.is_of_credential(),
             Self::AccessKeyExpired { .. }
+            | Self::PrincipalSuspended { .. }
             | Self::Account(AccountRefusal::Suspended { .. } | AccountRefusal::Removed { .. }) => {
                 true
             }

@@ -133,7 +133,19 @@ pub enum Refusal {
         hint: String,
         /// The open approval request whose approval would allow the call.
         approval_id: Option<[u8; 16]>,
+        /// Whether a limit on uses denies the call.
+        is_by_limit: bool,
     },
+    #[error(
+        "Principal '{name}' is suspended, and can only renew its certificate. An operator can run \
+         `conclave principal resume {name}`"
+    )]
+    PrincipalSuspended { name: String },
+    #[error(
+        "More than {max} limits on uses match this request, which is more than it can check. Ask an \
+         operator for fewer roles with limits"
+    )]
+    TooManyLimits { max: usize },
     #[error(
         "Clients are held after a recovery, while operators repair the undone changes. Retry \
          later; an operator ends the hold with `conclave recover admit-clients`"
@@ -145,6 +157,10 @@ pub enum Refusal {
     /// Operators cannot delete themselves, so at least one operator remains.
     #[error("Principal '{principal}' is not authorized to delete itself; another operator can")]
     OwnPrincipal { principal: String },
+    #[error(
+        "Principal '{name}' has the role operator from the share holders, which overrides a suspension. An operator can first run `conclave access end operator --principal {name}`"
+    )]
+    AppointedOperator { name: String },
     /// Key policies, grants and certificates may still contain a deleted name.
     #[error(
         "The name '{name}' was deleted and stays taken, so old rights cannot return; choose a new name"

@@ -93,6 +93,7 @@ fn summarize(statement: &Statement) -> String {
     let effect = match statement.effect {
         StatementEffect::Allow => "Allow",
         StatementEffect::Deny => "Deny, or exemption from the Deny, of",
+        StatementEffect::Alert => "Alert, or exemption from the Alert, for",
     };
     let all = &statement.actions.values;
     let mut actions: Vec<_> =

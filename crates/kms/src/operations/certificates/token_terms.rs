@@ -115,6 +115,7 @@ pub(super) fn check_standing(
         is_never_for_one_person(terms) || ca.enrolment == EnrolmentRule::TwoPerson.name();
     let fault = match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
         Err(Lapse::PrincipalRemoved) => TokenFault::Ended("its creator was removed"),
+        Err(Lapse::Suspended) => TokenFault::Ended("its creator was suspended"),
         Err(Lapse::CertificateRevoked) => {
             TokenFault::Ended("the certificate of its creator is revoked")
         }

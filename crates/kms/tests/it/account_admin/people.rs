@@ -15,7 +15,7 @@ fn new_role(name: &str) -> v1::CreateRoleRequest {
 
 /// The names on each page of two.
 fn list_principals(service: &mut Service, viewer: &str) -> Vec<Vec<String>> {
-    let mut request = v1::ListPrincipalsRequest { limit: Some(2), marker: String::new() };
+    let mut request = v1::ListPrincipalsRequest { limit: Some(2), ..Default::default() };
     let mut pages = Vec::new();
     loop {
         let page: v1::ListPrincipalsResponse = service.call(viewer, request.clone()).response();

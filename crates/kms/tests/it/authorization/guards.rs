@@ -39,6 +39,8 @@ const TABLE: &[(&str, &str)] = &[
     ("DeleteAccessKey", "o"), // of others
     ("SetPrincipalTags", "o"),
     ("SetPrincipalMark", "o"),
+    ("SuspendPrincipal", "o"),
+    ("ResumePrincipal", "o"),
     ("CreateRole", "o"),
     ("UpdateRole", "o"),
     ("DeleteRole", "o"),
@@ -399,7 +401,10 @@ fn principals_are_listed_page_by_page() {
     let mut service = Service::new();
     let (mut listed, mut marker) = (BTreeSet::new(), String::new());
     loop {
-        let result = service.call("aud", v1::ListPrincipalsRequest { limit: Some(3), marker });
+        let result = service.call(
+            "aud",
+            v1::ListPrincipalsRequest { limit: Some(3), marker, ..Default::default() },
+        );
         let page = v1::ListPrincipalsResponse::try_from(result.reply.unwrap()).unwrap();
         listed.extend(page.principals.into_iter().map(|it| (it.name, it.roles.join(","))));
         let Some(next) = page.next_marker else { break };

@@ -18,7 +18,9 @@ mod roles;
 mod roles_page;
 mod search;
 mod statements;
+pub(crate) mod suspension;
 mod unknown_names;
+mod use_limits;
 
 use conclave_input::time::DAY_MS;
 use conclave_kms::access::Settings;

@@ -80,8 +80,13 @@ fn golden_records_of_the_rule_for_enrolment() {
         mfa_age_seconds: Some(0),
         theft_ms: 5,
         replaced_ms: 0,
+        suspension_changes: 0,
     };
     check(&circumstances, "08011201731a017220002805");
+    check(&record::Circumstances { suspension_changes: 2, ..Default::default() }, "3802");
+    let suspended =
+        record::Principal { suspended_ms: 1, suspension_changes: 2, ..Default::default() };
+    check(&suspended, "800101880102");
     let circumstances = Some(record::Circumstances::default());
     let consent =
         record::Consent { principal: "p".into(), certificate_serial: "0a".into(), circumstances };

@@ -313,6 +313,7 @@ pub(crate) fn caller(principal: &str, request_id: &str) -> Caller {
         source_address: "192.0.2.1:4711".to_owned(),
         proxy_address: None,
         user_agent: None,
+        reason: None,
         request_id: RequestId::parse(request_id).unwrap(),
         retry_of: None,
     }

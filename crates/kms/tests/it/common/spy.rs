@@ -62,6 +62,9 @@ impl View for Spy<'_> {
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.store.last_use(id)
     }
+    fn counted_uses(&self, counter: &conclave_store::CounterId, decided_ms: u64) -> u32 {
+        self.store.counted_uses(counter, decided_ms)
+    }
     fn audit_key_writes(&self) -> u64 {
         self.store.audit_key_writes()
     }

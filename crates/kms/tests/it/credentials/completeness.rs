@@ -93,6 +93,7 @@ fn kind_in(caller: &Caller, view: &dyn View) -> Option<CredentialKind> {
         source_address: _,
         proxy_address: _,
         user_agent: _,
+        reason: _,
         request_id: _,
         retry_of: _,
     } = caller;

@@ -13,6 +13,7 @@ use super::kinds::CredentialKind;
 use super::trial::{ALLOW_ALL, Condition, OFFICE, Presented, ROLE, SUBJECT, Setting, Trial};
 use crate::account_admin::{TEAM, suspend};
 use crate::authorization::identity::{distrust, remove_issuer};
+use crate::authorization::suspension;
 use crate::certificates::{revoke, set_roles};
 use crate::common::{Service, pairs};
 
@@ -37,6 +38,10 @@ pub(super) enum Control {
     OlderRestore,
     /// Of the further account.
     Suspension,
+    /// Of the owner.
+    SuspendedPrincipal,
+    /// The same suspension, and its end.
+    ResumedPrincipal,
 }
 
 /// What a control does to a credential.
@@ -136,6 +141,11 @@ impl Control {
             }
             (Self::Restore, _) => trial.service.mark_recovery(),
             (Self::Suspension, _) => trial.administer(suspend("team")),
+            (Self::SuspendedPrincipal, _) => trial.administer(suspension::suspend(owner.name())),
+            (Self::ResumedPrincipal, _) => {
+                trial.administer(suspension::suspend(owner.name()));
+                trial.administer(suspension::resume(owner.name()));
+            }
             (Self::OlderRestore, _) => {
                 trial.service.store = trial.earlier.clone();
                 trial.service.mark_recovery();

@@ -16,7 +16,7 @@ use self::controls::{Control, Limit, Verdict};
 use self::kinds::CredentialKind;
 use self::trial::{Setting, Trial};
 
-const COLUMNS: [Control; 9] = [
+const COLUMNS: [Control; 11] = [
     Control::RemovedPrincipal,
     Control::Revocation,
     Control::RemovedRole,
@@ -26,34 +26,36 @@ const COLUMNS: [Control; 9] = [
     Control::Restore,
     Control::OlderRestore,
     Control::Suspension,
+    Control::SuspendedPrincipal,
+    Control::ResumedPrincipal,
 ];
 
 #[rustfmt::skip]
 fn expected_row(kind: CredentialKind) -> ([Verdict; COLUMNS.len()], Limit) {
     use CredentialKind::*;
     match kind {
-        //                    removed   revo-    removed                second                           older    suspended  rate
-        //                    principal cation   role     approvals     factor      network     restore  restore  account    limit
-        RootCertificate =>   ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Works,   Refused],  Apart),
-        IssuedCertificate => ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Refused, Refused],  Apart),
+        //                    removed   revo-    removed                second                           older    suspended  suspended  resumed    rate
+        //                    principal cation   role     approvals     factor      network     restore  restore  account    principal  principal  limit
+        RootCertificate =>   ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Works,   Refused,   Refused,   Works],    Apart),
+        IssuedCertificate => ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Refused, Refused,   Refused,   Works],    Apart),
         // It passes no authorization, so no role and no policy reaches it.
         CertificateWithoutRights =>
-                             ([Refused, Refused, Works,   Works,        Works,      Works,      Works,   Refused, Works],    Apart),
-        AccessKey =>         ([Refused, Refused, Refused, AtUse,        Refused,    AtUse,      Works,   Refused, Refused],  Anonymous),
+                             ([Refused, Refused, Works,   Works,        Works,      Works,      Works,   Refused, Works,     Works,     Works],    Apart),
+        AccessKey =>         ([Refused, Refused, Refused, AtUse,        Refused,    AtUse,      Works,   Refused, Refused,   Refused,   Works],    Anonymous),
         // AWS would not wait for approvals.
-        XksAccessKey =>      ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Works,   Refused, Refused],  Anonymous),
+        XksAccessKey =>      ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Works,   Refused, Refused,   Refused,   Works],    Anonymous),
         // A trust authorizes the exchange. The role's policies then apply to the session.
-        WebIdentityToken =>  ([Refused, Refused, Refused, Works,        Works,      Works,      Works,   Works,   Refused],  Anonymous),
+        WebIdentityToken =>  ([Refused, Refused, Refused, Works,        Works,      Works,      Works,   Works,   Refused,   Works,     Works],    Anonymous),
         // Any approver could be behind a session.
-        Session =>           ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Refused, Refused, Refused],  Apart),
-        EnrolmentToken =>    ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused, Refused],  Apart),
-        ReplacementToken =>  ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused, Refused],  Apart),
+        Session =>           ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Refused, Refused, Refused,   Works,     Works],    Apart),
+        EnrolmentToken =>    ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused, Refused,   Refused,   Refused],  Apart),
+        ReplacementToken =>  ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused, Refused,   Refused,   Refused],  Apart),
         // The settings name an approver, so it needs no role. An approval of an approval is not stored.
-        Approval =>          ([Refused, Refused, Works,   Works,        AtCreation, AtCreation, Refused, Refused, Works],    Ordinary),
-        SecondPerson =>      ([Refused, Refused, Refused, Works,        AtCreation, AtCreation, Refused, Refused, Refused],  Ordinary),
+        Approval =>          ([Refused, Refused, Works,   Works,        AtCreation, AtCreation, Refused, Refused, Works,     Refused,   Refused],  Ordinary),
+        SecondPerson =>      ([Refused, Refused, Refused, Works,        AtCreation, AtCreation, Refused, Refused, Refused,   Refused,   Refused],  Ordinary),
         // Share holders and linked domains are no principals, so no role and no policy reaches them.
-        ShareSignatures =>   ([Works,   Refused, Works,   Works,        Works,      Works,      Refused, Refused, Works],    Ordinary),
-        LinkedDomain =>      ([Refused, Refused, Works,   Works,        Works,      Works,      Refused, Refused, Works],    Ordinary),
+        ShareSignatures =>   ([Works,   Refused, Works,   Works,        Works,      Works,      Refused, Refused, Works,     Works,     Works],    Ordinary),
+        LinkedDomain =>      ([Refused, Refused, Works,   Works,        Works,      Works,      Refused, Refused, Works,     Works,     Works],    Ordinary),
     }
 }
 

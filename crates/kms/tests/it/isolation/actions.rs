@@ -15,7 +15,8 @@ const OF_ACCOUNT: &str = "\
     GetCallerIdentity CreateAccessKey DeleteAccessKey CreateRole UpdateRole DeleteRole ListRoles \
     RequestRole EndRole EnrollMfa VerifyMfa ResetMfa AddTrust RemoveTrust RequestTrustPlan \
     AssumeRoleWithWebIdentity ListApprovals Approve DeleteApproval ListCertificates \
-    RevokeCertificate RenewCertificate CreateEnrolmentToken EnrolClient ListAudit SetPrincipalMark";
+    RevokeCertificate RenewCertificate CreateEnrolmentToken EnrolClient ListAudit SetPrincipalMark \
+    SuspendPrincipal ResumePrincipal";
 /// The settings of the domain that an account must read for its own work.
 const READ_BY_ALL: &str = "GetAccessSettings ListIssuers GetIssuingCa";
 /// The actions that may cross accounts, besides the cryptographic operations.

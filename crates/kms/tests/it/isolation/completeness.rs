@@ -43,7 +43,7 @@ pub(super) fn list(
         while let Some(marker) = next {
             let request = match listing {
                 0 => v1::ListKeysRequest { limit, marker, ..Default::default() }.try_into(),
-                1 => v1::ListPrincipalsRequest { limit, marker }.try_into(),
+                1 => v1::ListPrincipalsRequest { limit, marker, ..Default::default() }.try_into(),
                 _ => v1::ListRolesRequest { limit, marker }.try_into(),
             };
             next = match send(request.unwrap()).unwrap() {

@@ -199,7 +199,9 @@ impl Mover<'_> {
         let name = self.either().name(self.pick(&["u0", "u1", "u2"]));
         let role = self.pick(&["r0", "r1"]).to_owned();
         let held = self.pick(&["r0", "r1", "all", "key-user", "operator"]);
-        match self.below(16) {
+        match self.below(18) {
+            16 => v1::SuspendPrincipalRequest { name, ..Default::default() }.try_into(),
+            17 => v1::ResumePrincipalRequest { name }.try_into(),
             0..3 => create_principal(name, held).try_into(),
             3 => v1::SetPrincipalRolesRequest { name, roles: vec![held.to_owned()] }.try_into(),
             4 => v1::SetPrincipalTagsRequest { name, tags: pairs(&[("a", "b")]) }.try_into(),
@@ -264,7 +266,14 @@ impl Mover<'_> {
                 .try_into()
             }
             5 => v1::ListRolesRequest { limit, marker }.try_into(),
-            6 => v1::ListPrincipalsRequest { limit, marker }.try_into(),
+            6 => {
+                let limits_of = match self.below(3) {
+                    0 => self.either().name("u0"),
+                    1 => "role/r0".to_owned(),
+                    _ => String::new(),
+                };
+                v1::ListPrincipalsRequest { limit, marker, limits_of }.try_into()
+            }
             7 => v1::ListCertificatesRequest { limit, ..Default::default() }.try_into(),
             8 => {
                 let named = self.pick_known(&self.known.key_arns).filter(|_| self.below(2) == 0);

@@ -17,6 +17,7 @@ use super::resources::{
 };
 use crate::account_admin::{add_operator, new_principal, plan_of, resume, suspend};
 use crate::authorization::identity::{distrust, remove_issuer, token, trust};
+use crate::authorization::suspension;
 use crate::certificates::orders::{approve_change, client_order, fingerprint_of, node_order};
 use crate::certificates::set_roles;
 use crate::common::certificates::client;
@@ -65,6 +66,8 @@ pub(super) enum Meaning {
     Removal,
     /// The end of the person's credential with this number.
     Revocation(usize),
+    /// A colleague suspends the person, or with `false` resumes the person.
+    Suspension(bool),
 }
 
 #[derive(Default)]
@@ -215,6 +218,9 @@ impl Attempts {
         };
         self.add_as(Meaning::NeverAlone, tag(PERSON));
         self.add(tag("aud"));
+        self.add_as(Meaning::NeverAlone, suspension::resume(PERSON));
+        self.add(suspension::suspend("aud"));
+        self.add(suspension::resume("aud"));
         for name in [PERSON, SPARE] {
             let name = name.to_owned();
             self.add(v1::CreatePrincipalRequest {

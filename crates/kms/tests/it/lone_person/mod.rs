@@ -3,13 +3,15 @@
 //! rights and restore backups in between. The `oracle` judges each request that succeeds.
 //! The person is in the first account, and in `further_account` in another.
 //! In `with_services`, the person also holds the credentials of services. In `removals`, the person
-//! keeps approvals in reserve while a colleague takes rights away.
+//! keeps approvals in reserve while a colleague takes rights away. In `limits`, the person has a
+//! limit on uses.
 //!
 //! [`Seeds`] has the variables that choose other seeds.
 
 mod attempts;
 mod domain;
 mod further_account;
+mod limits;
 mod moves;
 mod oracle;
 mod removals;

@@ -11,6 +11,7 @@ use super::attempts::{AMBITIOUS, Attempt, Meaning, role_request, token_request};
 use super::resources::{PERSON, SPARE};
 use super::sequence::{Credential, Sender, Sequence};
 use crate::account_admin::new_principal;
+use crate::authorization::suspension::{resume, suspend};
 use crate::certificates::{revoke, set_roles};
 
 const MOVES: usize = 10;
@@ -219,8 +220,13 @@ impl Sequence<'_> {
 
     fn colleague_shuts_out(&mut self) {
         let removal = v1::DeletePrincipalRequest { name: PERSON.to_owned() };
-        let attempt = match self.pick(3) {
+        let attempt = match self.pick(5) {
             0 => Attempt::new(removal, Meaning::Removal),
+            1 => Attempt::new(suspend(PERSON), Meaning::Suspension(true)),
+            2 => {
+                self.send_as_olga(&Attempt::new(suspend(PERSON), Meaning::Suspension(true)));
+                Attempt::new(resume(PERSON), Meaning::Suspension(false))
+            }
             _ => self.pick_revocation(),
         };
         self.send_as_olga(&attempt);

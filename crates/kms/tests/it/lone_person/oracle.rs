@@ -55,6 +55,7 @@ pub(super) enum Permission {
 pub(super) struct Rights {
     has_role: bool,
     is_removed: bool,
+    is_suspended: bool,
     /// The numbers of revoked certificates and deleted access keys.
     revoked: Vec<usize>,
     pub(super) settings: v1::AccessSettings,
@@ -101,7 +102,13 @@ impl Oracle {
     pub(super) fn new(first_role: BuiltInRole, settings: v1::AccessSettings) -> Self {
         Self {
             first_role,
-            rights: Rights { has_role: true, is_removed: false, revoked: Vec::new(), settings },
+            rights: Rights {
+                has_role: true,
+                is_removed: false,
+                is_suspended: false,
+                revoked: Vec::new(),
+                settings,
+            },
             origins: Vec::new(),
             signatures: Vec::new(),
             approved_token: Permission::NeverGiven,
@@ -145,6 +152,14 @@ impl Oracle {
         match meaning {
             Meaning::Demotion => self.rights.has_role = false,
             Meaning::Removal => self.rights.is_removed = true,
+            Meaning::Suspension(is_suspended) => {
+                self.rights.is_suspended = *is_suspended;
+                let tokens = self.origins.iter_mut().filter_map(|it| it.token.as_mut());
+                let signatures = self.signatures.iter_mut().map(|it| &mut it.permission);
+                for open in tokens.chain(signatures).filter(|it| **it == Permission::Open) {
+                    *open = Permission::Used;
+                }
+            }
             Meaning::Revocation(credential) => self.rights.revoked.push(*credential),
             Meaning::Settings(new) => {
                 self.rights.settings =
@@ -178,7 +193,10 @@ impl Oracle {
             Meaning::Review { .. } => self.is_administrator(),
             _ => action.roles().contains(&self.first_role),
         };
-        if !needs_no_role && !is_in_role {
+        let is_open = matches!(action, Action::GetCallerIdentity | Action::RenewCertificate);
+        if self.rights.is_suspended && !is_open {
+            Err(Violation::KeptRight(action))
+        } else if !needs_no_role && !is_in_role {
             Err(Violation::ForbiddenAction(action))
         } else if !self.is_valid(credential) || !needs_no_role && !self.rights.has_role {
             Err(Violation::KeptRight(action))

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::sequence::pick;
 use crate::account_admin::{TEAM, add_empty_account, resume, suspend};
+use crate::authorization::suspension;
 use crate::certificates::set_roles;
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::{ACCOUNT, Service, create_alias, pairs, tags};
@@ -24,6 +25,11 @@ const STEPS: usize = 120;
 const BOSS: &str = "boss";
 const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
 
+/// The cases of a domain at this level. Only the first needs a new action.
+fn cases_at(level: u32) -> &'static [Case] {
+    &CASES[usize::from(!Feature::SuspendedPrincipals.is_in(level))..]
+}
+
 /// A right, with a requester of its own.
 struct Case {
     name: &'static str,
@@ -31,7 +37,12 @@ struct Case {
     take: fn(&mut Search),
 }
 
-const CASES: [Case; 10] = [
+const CASES: [Case; 11] = [
+    Case {
+        name: "activity",
+        give: |_| suspension::resume("ada").try_into().unwrap(),
+        take: |it| it.service.must(BOSS, suspension::suspend("ada")),
+    },
     Case {
         name: "use",
         give: |key| v1::EnableKeyRequest { key_id: key.into() }.try_into().unwrap(),
@@ -141,7 +152,10 @@ fn the_search_regains_rights_below_the_level_where_no_removal_is_counted() {
         assert_eq!(search.service.store.list(Kind::Removals, None, 1), []);
     }
     // An approval has always named the version of the role that it changes.
-    let expected = CASES.iter().map(|case| case.name).filter(|name| *name != "policies");
+    let expected = cases_at(search.service.store.feature_level())
+        .iter()
+        .map(|case| case.name)
+        .filter(|name| *name != "policies");
     assert_eq!(search.regained, expected.collect());
 }
 
@@ -278,7 +292,9 @@ impl Search {
         let mut service = Service::of_domain_at_level("eu", 1, level);
         let key = service.key("");
         add_empty_account(&mut service, "team", TEAM);
-        let mut giving = CASES.map(|case| (case.give)(&key).action().policy_name()).to_vec();
+        let mut giving = Vec::from_iter(
+            cases_at(level).iter().map(|case| (case.give)(&key).action().policy_name()),
+        );
         giving.extend(
             ["kms:UntagResource", "kms:DeleteAlias", "kms:ConnectCustomKeyStore"]
                 .map(str::to_owned),
@@ -315,8 +331,9 @@ impl Search {
         let mut random = SeededEntropy::from_number(seed);
         let mut approvals = [Approval::None; CASES.len()];
         for _ in 0..STEPS {
-            let position = pick(&mut random, CASES.len());
-            let (case, approval) = (&CASES[position], &mut approvals[position]);
+            let cases = cases_at(self.start.feature_level());
+            let position = pick(&mut random, cases.len());
+            let (case, approval) = (&cases[position], &mut approvals[position]);
             if pick(&mut random, 3) == 0 {
                 // Only a right that is there can be removed.
                 let boss = self.service.caller(BOSS);

@@ -122,6 +122,8 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "DeleteAccessKey",
     "SetPrincipalTags",
     "SetPrincipalMark",
+    "SuspendPrincipal",
+    "ResumePrincipal",
     "CreateRole",
     "UpdateRole",
     "DeleteRole",

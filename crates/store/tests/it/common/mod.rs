@@ -98,6 +98,13 @@ impl TestTxn {
         self.body.uses.push(RecordUse { record, operation });
         self
     }
+    /// Counts a use, if fewer than `limit` count so far.
+    pub fn counts(mut self, counter: conclave_store::CounterId, limit: u32) -> TestTxn {
+        self.body.use_limits.insert(counter, limit);
+        let (group, matched) = (counter.group, vec![counter.limit]);
+        self.body.counted.push(conclave_store::CountedUse { group, matched, unmatched: vec![] });
+        self
+    }
     pub fn idempotent(mut self, idempotency_key: u8, response: &str) -> TestTxn {
         self.body.idempotency_key = Some([idempotency_key; 32]);
         self.body.response = response.into();
@@ -159,6 +166,7 @@ pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
                     Some(FailedGuard::SetUnchanged(set)) => format!("set {}", short_set(set)),
                     Some(FailedGuard::CountBelow(set)) => format!("quota {}", short_set(set)),
                     Some(FailedGuard::UseUnchanged(record)) => format!("use of {}", short(record)),
+                    Some(FailedGuard::UsesBelow(_)) => "limit".to_owned(),
                     None => "time".to_owned(),
                 };
                 format!("conflict {log_index} {on}")

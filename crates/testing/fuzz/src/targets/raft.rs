@@ -6,8 +6,8 @@ use bytes::Bytes;
 use conclave_proto::{raft, store};
 use conclave_replica::codec;
 use conclave_store::{
-    BatchBuilder, CheckedCommand, ChildSet, FEATURE_LEVEL, Kind, MemoryStore, Outcome, RecordId,
-    RecordUse, TxnBody, TxnId, Write, member_change,
+    BatchBuilder, CheckedCommand, ChildSet, CountedUse, CounterId, FEATURE_LEVEL, Kind,
+    MemoryStore, Outcome, RecordId, RecordUse, TxnBody, TxnId, Write, member_change,
 };
 use prost::Message;
 
@@ -50,6 +50,7 @@ pub(super) fn batch() -> store::Command {
     let grants = ChildSet::new(key, Kind::Grant);
     let encrypted = FIXTURE.init.keyring.encrypt_entry(&audit_entry(), &mut entropy());
     let mut batch = BatchBuilder::new();
+    let counter = CounterId { group: [1; 16], limit: 1 };
     // Creates, updates and deletes a grant, under guards of all types.
     for sequence in 1..=3 {
         let body = TxnBody {
@@ -57,6 +58,12 @@ pub(super) fn batch() -> store::Command {
             unchanged_sets: BTreeMap::from([(ChildSet::new(key, Kind::ScheduledAction), None)]),
             quotas: BTreeMap::from([(grants, 2)]),
             unchanged_uses: BTreeMap::from([(key, None)]),
+            use_limits: BTreeMap::from([(counter, 3)]),
+            counted: vec![CountedUse {
+                group: counter.group,
+                matched: vec![1],
+                unmatched: vec![2],
+            }],
             writes: vec![match sequence {
                 1 => Write::put(grant, vec![1; 80]).under(key),
                 2 => Write::put(grant, vec![2; 80]),

@@ -1,7 +1,7 @@
 //! An entry of a listing, as a row of the table and as JSON.
 
 pub(crate) use conclave_analysis::audit::{entry_json as to_json, outcome};
-use conclave_audit::parameters::{REVIVED_BY, parameter};
+use conclave_audit::parameters::{ALERT, CALLER_REASON, REVIVED_BY, parameter};
 use conclave_audit::rejected;
 use conclave_proto::{audit::Entry, v1::ListAuditResponse};
 
@@ -32,7 +32,12 @@ fn reason_cell(entry: &Entry) -> String {
     let revival = || parameter(entry, REVIVED_BY).map(|by| format!("revived by {by}"));
     let by_node = entry.reason.is_empty() && entry.principal.starts_with("node/");
     let note = by_node.then(|| rejected::summarize(entry).or_else(revival));
-    note.flatten().unwrap_or_else(|| entry.reason.clone())
+    let alert = || parameter(entry, ALERT).map(|statements| format!("ALERT: {statements}"));
+    let claim = || {
+        let text = parameter(entry, CALLER_REASON).or_else(|| parameter(entry, "Reason"));
+        text.filter(|_| entry.reason.is_empty() && !by_node).map(|text| format!("says: {text}"))
+    };
+    note.flatten().or_else(alert).or_else(claim).unwrap_or_else(|| entry.reason.clone())
 }
 
 /// The first sentence of a reason, cut to the width of the column. A denial begins at its cause,

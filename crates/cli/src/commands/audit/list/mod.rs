@@ -37,6 +37,9 @@ pub(crate) struct ListArgs {
     /// Only requests for a temporary role, and entries of principals who held a temporary role.
     #[arg(long)]
     emergency: bool,
+    /// Only requests that have raised an alert, or that a limit on uses has denied.
+    #[arg(long)]
+    alerts: bool,
     /// Only entries from this time on: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
     #[arg(long, value_name = "TIME")]
     since: Option<AuditTime>,
@@ -77,6 +80,7 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
         since_ms: period.since_ms.unwrap_or_default(),
         until_ms: period.until_ms.unwrap_or_default(),
         emergency: args.emergency,
+        alerts: args.alerts,
         ..Default::default()
     };
     // `--request-id` is a search filter here, so the calls get random ids.

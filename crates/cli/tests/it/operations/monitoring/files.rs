@@ -145,6 +145,22 @@ fn a_due_row_raises_an_alert_for_its_account_unless_the_node_lacks_a_quorum() {
 }
 
 #[test]
+fn the_alert_of_a_policy_fires_at_once_and_ends_by_itself() {
+    if !has_programs(&["promtool"]) {
+        return;
+    }
+    let tests = [("4m", false), ("5m", true), ("21m", false)].map(|(eval_time, fires)| {
+        let input = [json!({ "series": "conclave_last_alert_timestamp_seconds{account=\"1\"}", "values": "_x5 299x30" })];
+        let firing = fires.then(|| json!({ "labels": "{account=\"1\"}", "value": 1 }));
+        let expr = "count by (account) (ALERTS{alertstate=\"firing\", alertname=\"ConclavePolicyAlert\"})";
+        let test = json!({ "expr": expr, "eval_time": eval_time, "exp_samples": firing.as_slice() });
+        json!({ "interval": "1m", "input_series": input, "promql_expr_test": [test] })
+    });
+    let rules = document("monitoring/alerts.yml");
+    promtool(["test", "rules"], &json!({ "rule_files": [rules], "tests": tests })).unwrap();
+}
+
+#[test]
 fn a_node_that_is_many_entries_or_many_minutes_behind_raises_an_alert() {
     if !has_programs(&["promtool"]) {
         return;
@@ -206,6 +222,7 @@ fn each_kind_of_unusual_use_and_a_stale_run_raise_exactly_their_alert() {
         (finding("first-use", "1x240"), Some("FirstUseOfKey")),
         (finding("new-network", "1x240"), Some("NewSourceNetwork")),
         (finding("decryption-jump", "1x240"), Some("DecryptionJump")),
+        (finding("signature-jump", "1x240"), Some("SignatureJump")),
         (finding("denial-jump", "1x240"), Some("DenialJump")),
         (finding("repeat-jump", "1x240"), Some("RepeatJump")),
         (vec![(fresh.0.clone(), "0x240")], Some("UnusualUseStale")),

@@ -10,6 +10,7 @@ mod list_principals;
 mod set_principal_mark;
 mod set_principal_roles;
 mod set_principal_tags;
+mod suspension;
 
 pub(crate) use create_access_key::CreateAccessKey;
 pub(crate) use create_principal::CreatePrincipal;
@@ -20,3 +21,4 @@ pub(crate) use list_principals::ListPrincipals;
 pub(crate) use set_principal_mark::SetPrincipalMark;
 pub(crate) use set_principal_roles::SetPrincipalRoles;
 pub(crate) use set_principal_tags::SetPrincipalTags;
+pub(crate) use suspension::{ResumePrincipal, SuspendPrincipal};

@@ -303,6 +303,10 @@ fn peer_responses() -> Vec<Vec<u8>> {
         conflict(Some(FailedGuard::SetUnchanged(set))),
         conflict(Some(FailedGuard::CountBelow(set))),
         conflict(Some(FailedGuard::UseUnchanged(key))),
+        conflict(Some(FailedGuard::UsesBelow(conclave_store::CounterId {
+            group: [1; 16],
+            limit: 2,
+        }))),
         Outcome::AlreadyApplied {
             revision: Default::default(),
             response: [1; 40].as_slice().into(),

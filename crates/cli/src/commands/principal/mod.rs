@@ -1,12 +1,14 @@
 //! `conclave principal`: manages principals and their roles.
 
+mod suspension;
+
 use clap::Subcommand;
 use conclave_analysis::account::CallerAccount;
 use conclave_inspect::all_pages;
 use conclave_kms::access::mark_action;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{
-    CreatePrincipalRequest, DeletePrincipalRequest, ListPrincipalsRequest, PrincipalInfo,
+    CreatePrincipalRequest, DeletePrincipalRequest, LimitUse, ListPrincipalsRequest, PrincipalInfo,
     SetPrincipalMarkRequest, SetPrincipalRolesRequest, SetPrincipalTagsRequest, TemporaryRoleInfo,
 };
 use serde_json::{Value, json};
@@ -74,8 +76,29 @@ pub(crate) enum PrincipalCommand {
         #[command(flatten)]
         operators: ApprovalArgs,
     },
+    /// Stop all credentials and grants of another principal at once, until `resume`.
+    ///
+    /// The principal can still ask who it is, and renew its certificate. Its temporary roles, its
+    /// approvals and its enrolment tokens end for good.
+    Suspend {
+        /// The name of the principal.
+        name: PrincipalName,
+        /// A text for the audit log, of at most 256 bytes.
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+    /// End the suspension of a principal, and list the certificates that it has renewed meanwhile.
+    Resume {
+        /// The name of the principal.
+        name: PrincipalName,
+    },
     /// List principals, and the open enrolment tokens.
-    List,
+    List {
+        /// Instead, list the limits in the roles of this principal, with its uses in the last hour.
+        /// role/NAME stands for all sessions of a role.
+        #[arg(long, value_name = "NAME")]
+        limits_of: Option<String>,
+    },
     /// Remove a principal. Takes effect on all nodes at once, and the name stays taken.
     Remove {
         /// The name of the principal.
@@ -112,7 +135,10 @@ pub(crate) async fn run(app: &App, command: PrincipalCommand) -> Result<(), CliE
             )
             .await
         }
-        PrincipalCommand::List => list(app).await,
+        PrincipalCommand::Suspend { name, reason } => suspension::suspend(app, &name, reason).await,
+        PrincipalCommand::Resume { name } => suspension::resume(app, &name).await,
+        PrincipalCommand::List { limits_of: None } => list(app).await,
+        PrincipalCommand::List { limits_of: Some(name) } => list_limits(app, name).await,
         PrincipalCommand::Remove { name } => remove(app, &name).await,
     }
 }
@@ -172,6 +198,28 @@ async fn list(app: &App) -> Result<(), CliError> {
         .show(app, json, |out| write!(out, "{}\n{}", rows(&principals), open.text))
 }
 
+async fn list_limits(app: &App, name: String) -> Result<(), CliError> {
+    if name.is_empty() {
+        return Err(CliError::Usage("--limits-of needs the name of a principal".to_owned()));
+    }
+    let request =
+        ListPrincipalsRequest { limit: Some(1), limits_of: name.clone(), ..Default::default() };
+    let limits = app.wait("listing", app.client()?.list_principals(request)).await?.value.limits;
+    let to_json = |it: &LimitUse| json!({ "statement": it.statement, "effect": it.effect, "uses": it.uses, "uses_max": it.uses_max });
+    let json = json!({ "name": name, "limits": limits.iter().map(to_json).collect::<Value>() });
+    let rows = limits.iter().map(|it| {
+        [it.statement.clone(), it.effect.clone(), it.uses.to_string(), it.uses_max.to_string()]
+    });
+    app.show(&json, |out| match limits.is_empty() {
+        true => writeln!(out, "No limit in a role applies to {}.", printable(&name)),
+        false => {
+            let uses =
+                if name.starts_with("role/") { "USES BY SESSIONS" } else { "USES IN THE HOUR" };
+            writeln!(out, "{}", table(["STATEMENT", "EFFECT", uses, "LIMIT"], rows))
+        }
+    })
+}
+
 /// Warns of names in a grant or a key policy that no principal or role has.
 pub(crate) async fn warn_of_unknown_names(app: &App, names: &[String]) {
     if names.is_empty() {
@@ -229,9 +277,21 @@ fn to_json(principal: &PrincipalInfo) -> Value {
         "tags": principal.tags,
         "has_mfa": principal.has_mfa,
         "marked": principal.marked,
+        "suspended_ms": Some(principal.suspended_ms).filter(|ms| *ms != 0),
         "enrolled_by": principal.enrolment.as_ref().and_then(|it| it.creator.as_ref()).map(|it| &it.principal),
         "created_ms": principal.created_ms,
     })
+}
+
+/// The name, with a note if the principal is a person, or is suspended.
+pub(crate) fn marked_name(principal: &PrincipalInfo) -> String {
+    let mark = if principal.marked { " (person)" } else { "" };
+    let suspension = match principal.suspended_ms {
+        0 => "",
+        _ if principal.is_suspension_overridden => " (SUSPENDED, but overridden)",
+        _ => " (SUSPENDED)",
+    };
+    [&principal.name, mark, suspension].concat()
 }
 
 fn rows<'a>(principals: impl IntoIterator<Item = &'a PrincipalInfo>) -> comfy_table::Table {
@@ -241,7 +301,7 @@ fn rows<'a>(principals: impl IntoIterator<Item = &'a PrincipalInfo>) -> comfy_ta
             roles.push(format!("{role} (until {})", utc(*until_ms)));
         }
         [
-            principal.name.clone() + if principal.marked { " (person)" } else { "" },
+            marked_name(principal),
             or_dash(&roles.join(", ")),
             pair_list(&principal.tags),
             if principal.has_mfa { "yes" } else { "no" }.to_owned(),
