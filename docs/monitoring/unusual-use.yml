@@ -32,6 +32,13 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesignaturejump"
           summary: "A principal of {{ $labels.domain }} signs far more than usual"
           description: "`conclave audit unusual` names the principal. `conclave audit usage --principal NAME` shows the keys."
+      - alert: ConclavePolicyAlertInLog
+        expr: conclave_unusual_use_findings{kind="alert"} > 0
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavepolicyalertinlog"
+          summary: "The audit log of {{ $labels.domain }} has an alert of a policy"
+          description: "`conclave audit unusual` names the principal, the keys and the statement."
       - alert: ConclaveDenialJump
         expr: conclave_unusual_use_findings{kind="denial-jump"} > 0
         labels: { severity: warning }

@@ -16,6 +16,7 @@ WITHOUT_DATE: dict[str, Any] = {
     "erased_by_ms": None,
     "erasure": None,
     "outside": [],
+    "key_store_objects": [],
     "unswept_members": [],
     "obstacles": [],
 }
