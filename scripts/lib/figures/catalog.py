@@ -53,7 +53,6 @@ COST_DETAILS = ("binary", "in a Raft entry", "kernel, µs", "context switches")
 TABLES = {
     "cost": Tables("measure/cost", COST_DETAILS),
     "batches": Tables("measure/batches", COST_DETAILS),
-    "limits": Tables("measure/limits"),
     "operations": Tables("measure/operations"),
     "xks": Tables("measure/xks"),
     "kmip": Tables("measure/kmip"),

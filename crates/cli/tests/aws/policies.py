@@ -62,7 +62,7 @@ def malformed_policies():
     for given, begins in {
         "x": "This policy contains invalid Json",
         "{}": "The policy: Statement is missing",
-        policy(Effect="Maybe"): "Statement[0].Effect: 'Maybe' is not Allow or Deny",
+        policy(Effect="Maybe"): "Statement[0].Effect: 'Maybe' is not Allow, Deny or Alert",
         policy(Action="s3:*"): "Statement[0].Action: 's3:*' is not",
         policy(Principal=foreign): principals,
         policy(Principal={"AWS": "nobody"}): principals,

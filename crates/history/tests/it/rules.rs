@@ -167,9 +167,12 @@ impl World {
             let is_reached = journal.reach_ms(backup.manifest()) <= replay.time_ms;
             assert!(is_reached, "rule 5: `backup verify` promises more than a restore brings");
         }
+        // A stolen node could have signed a backup under a key that the source has replaced.
+        let signer = conclave_history::Query::for_restore(source).unwrap().signer;
         let newest = repository
             .backups
             .iter()
+            .filter(|it| it.signed.authenticate(signer).is_ok())
             .max_by_key(|it| (it.contents.recovery_ms, it.contents.log_index));
         if let Some(later) =
             newest.filter(|it| it.contents.is_intact && summary.later_history.is_some())

@@ -21,6 +21,8 @@ const SHORT_COUNT: u64 = 24;
 const ERASING_SEEDS: Range<u64> = 750..758;
 /// The fixed seeds whose histories have a key store. So do all seeds with the last three digits 600 to 749, and 900 to 999.
 const STORE_SEEDS: [u64; 10] = [600, 601, 602, 603, 604, 605, 606, 607, 900, 901];
+/// Its latest history began with a restore from before new shares, and so has a replaced identity key.
+const REPLACED_SIGNER_SEED: u64 = 6_459;
 const STEPS: usize = 30;
 /// A region that neither domain allows at first.
 const EMERGENCY_REGION: &str = "syd";
@@ -29,7 +31,10 @@ const EMERGENCY_REGION: &str = "syd";
 fn no_history_breaks_a_rule() {
     let levels = Levels::having(Feature::ContinuousBackup);
     let count = std::env::var("CONCLAVE_HISTORIES").map_or(SHORT_COUNT, |it| it.parse().unwrap());
-    let special = ERASING_SEEDS.chain(STORE_SEEDS).filter(|seed| *seed >= count);
+    let special = ERASING_SEEDS
+        .chain(STORE_SEEDS)
+        .chain([REPLACED_SIGNER_SEED])
+        .filter(|seed| *seed >= count);
     let seeds = Seeds::from_env((0..count).chain(special).chain(levels.older_seeds()));
     let is_short = seeds.is_fixed() && count == SHORT_COUNT;
     let threads = if is_short { 1 } else { available_parallelism().unwrap().get() };

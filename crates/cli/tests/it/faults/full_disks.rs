@@ -269,7 +269,9 @@ fn doctor_foresees_the_full_disk_and_no_key_is_destroyed_on_it() {
     assert_eq!(days_left(&cluster), Some(9));
 
     // The scheduler reaches the rotation only after it has passed over both deletions.
+    // A restart can free a blank segment, so the node must notice the full disk first.
     leave_mib(&cluster, "n1", 8);
+    wait_for("the full disk", LONG, || cluster.log_of("n1").find("has released its reserve"));
     restart_on_day(&mut cluster, 91);
     wait_for("the rotation", LONG, || cluster.log_of("n1").find("RotateKey"));
     assert_eq!(state_of(&cluster, &doomed), "PendingDeletion");

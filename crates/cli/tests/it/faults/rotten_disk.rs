@@ -187,8 +187,8 @@ fn a_rolled_back_index_is_rebuilt() {
     for (leads, cleanly) in [(false, true), (true, true), (true, false)] {
         let id = pick(&cluster, leads);
         let image = cluster.dir.path().join("index-image");
-        // Copy the index after a clean shutdown.
-        cluster.terminate(&id);
+        // A clean shutdown would delete the index.
+        cluster.kill(&id);
         let dir = cluster.files_of(&id, FileKind::Index)[0].parent().unwrap().to_owned();
         replace_with_copy(&dir, &image);
         cluster.restart(&id);

@@ -44,6 +44,12 @@ fn recipes() -> Vec<(String, String)> {
             continue;
         }
         for (start, _) in text.match_indices(r#"{"Version""#) {
+            // No reader sees the setup of the guides' test.
+            if text[..start].lines().next_back().is_some_and(|line| line.starts_with("<!--"))
+                && !text[..start].ends_with('\n')
+            {
+                continue;
+            }
             let policy =
                 serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>().next();
             match policy.unwrap() {
@@ -97,7 +103,7 @@ fn forbidden_by(page: &str, policy: &str) -> Actions {
             actions.extend(strings(&HANDOVERS));
             &["kms:PutKeyPolicy", "kms:UpdateAlias", "kms:DeleteAlias"]
         }
-        "auditors" => {
+        "auditors" | "keys" => {
             actions.clear();
             &["kms:Decrypt", "kms:ReEncryptFrom"]
         }
@@ -208,7 +214,9 @@ fn each_key_policy_denies_what_its_guide_promises() {
         for mode in ["strict", "aws"] {
             service.store = unprotected.clone();
             service.must("olga", settings(|it| it.mode = mode.to_owned()));
-            for probe in &probes {
+            // That guide retires the first version, and only a symmetric key has further ones.
+            let applies = |it: &&Probe| page != "keys" || it.key.key_spec == "SYMMETRIC_DEFAULT";
+            for probe in probes.iter().filter(applies) {
                 let key_id = probe.key.key_id.clone();
                 let put = v1::PutKeyPolicyRequest {
                     key_id,
@@ -226,7 +234,7 @@ fn each_key_policy_denies_what_its_guide_promises() {
         }
         pages.push(page);
     }
-    assert_eq!(pages.len(), 6, "{pages:?}");
+    assert_eq!(pages.len(), 7, "{pages:?}");
 }
 
 #[test]
@@ -247,7 +255,13 @@ fn each_role_reaches_only_its_key_and_cannot_manage_it() {
             continue;
         }
         let mut policy = policy.replace(EXAMPLE_KEY, &own.key.arn);
-        for alias in ["alias/loans", "alias/shop", "alias/aws/s3", "alias/conclave-drill-*"] {
+        for alias in [
+            "alias/loans",
+            "alias/invoices",
+            "alias/shop",
+            "alias/aws/s3",
+            "alias/conclave-drill-*",
+        ] {
             policy = policy.replace(alias, "alias/own");
         }
         let holder = format!("holder-{number}");

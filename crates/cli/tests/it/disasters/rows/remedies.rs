@@ -49,7 +49,7 @@ pub(super) const REPLACE_KEYS: Fate = SURVIVES.named(
     "[replace the keys](../guides/stolen-node.md#4-replace-the-applications-keys)",
 );
 pub(super) const CHANGE_PIN: Fate = SURVIVES.named(
-    "Change the PIN in the HSM",
+    "change the PIN in the HSM",
     "[change the PIN](../guides/stolen-node.md#keys-in-a-key-store)",
 );
 pub(super) const ADD_LINK: Fate =
