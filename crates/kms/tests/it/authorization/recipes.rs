@@ -170,9 +170,18 @@ impl Probe {
 
     /// The actions on the key that the policies allow to `principal`. Changes nothing.
     fn allowed(&self, service: &mut Service, principal: &str) -> Actions {
+        self.allowed_except(service, principal, None)
+    }
+
+    fn allowed_except(
+        &self,
+        service: &mut Service,
+        principal: &str,
+        exception: Option<Action>,
+    ) -> Actions {
         let caller = service.caller(principal);
         let mut allowed = Actions::new();
-        for request in &self.requests {
+        for request in self.requests.iter().filter(|it| Some(it.action()) != exception) {
             if !request.action().policy_name().starts_with("kms:") {
                 continue;
             }
@@ -226,7 +235,9 @@ fn each_key_policy_denies_what_its_guide_promises() {
                 };
                 service.must("ada", put);
                 let place = format!("{page}, {} in the mode {mode}", probe.key.key_spec);
-                let escapes = &probe.allowed(&mut service, "all") & &forbidden;
+                // That guide says that stored keys stay readable.
+                let exception = (page == "keys").then_some(Action::GetStoredKey);
+                let escapes = &probe.allowed_except(&mut service, "all", exception) & &forbidden;
                 assert!(escapes.is_empty(), "{place}: {escapes:?}");
                 let beyond_reading = &probe.allowed(&mut service, "aud") - &reads;
                 assert!(beyond_reading.is_empty(), "{place}: an auditor has {beyond_reading:?}");
