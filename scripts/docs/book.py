@@ -1,7 +1,8 @@
 """Copies the manual out of the repository, as Markdown and as a book. scripts/docs/book runs this file.
 
 A copy has no source tree around it, so its links are rewritten: a link to a page follows the page to its new place,
-and a link to a source file becomes text that names the file. The hints for tests are left out.
+and a link to a source file becomes text that names the file. The pages that the index lists under "Internals" count
+as source files. The hints for tests are left out.
 """
 
 import dataclasses
@@ -22,11 +23,14 @@ INDEX = DOCS / "README.md"
 OUTER_PAGES = {
     Path("README.md"): Path("overview.md"),
     Path("CHANGELOG.md"): Path("CHANGELOG.md"),
-    Path("jepsen/README.md"): Path("jepsen/README.md"),
 }
+# The part of the index whose pages stay in the source tree.
+INTERNALS = "Internals"
 # A browser would download these files. The book shows those that the index lists as pages, which the search covers.
 SAMPLE_LANGUAGES = {".toml": "toml", ".yml": "yaml", ".yaml": "yaml"}
-INDEX_LINE = re.compile(r"^## (?P<part>.+)|^- \[(?P<title>.+?)\]\((?P<address>[^)#]+)\)", re.MULTILINE)
+INDEX_LINE = re.compile(
+    r"^## (?P<part>.+)|^### (?P<group>.+)|^- \[(?P<title>.+?)\]\((?P<address>[^)#]+)\)", re.MULTILINE
+)
 # Matched against text whose code is masked, so a bracket in a code span does not count.
 INLINE_LINK = re.compile(r"(?P<image>!?)\[(?P<text>(?:[^\[\]]|\[[^\[\]]*\])*)\]\((?P<address>[^\s)]+)\)")
 DIAGRAM = re.compile(r"^```mermaid\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -39,9 +43,16 @@ class ManualError(Exception):
 
 @dataclasses.dataclass(frozen=True)
 class Chapter:
+    # The headings above the chapter's line in the index. The group is empty before the part's first subheading.
     part: str
+    group: str
     title: str
     file: Path
+
+    @property
+    def section(self) -> str:
+        """The heading in the navigation, which has only one level of them."""
+        return f"{self.part}: {self.group}" if self.group else self.part
 
 
 class Manual:
@@ -50,9 +61,12 @@ class Manual:
     def __init__(self, repository: Path) -> None:
         self.repository = repository
         files = (file.relative_to(repository) for file in sorted((repository / DOCS).rglob("*")) if file.is_file())
-        # An editor's hidden files must not reach a package.
-        self.places = {file: file.relative_to(DOCS) for file in files if not file.name.startswith(".")} | OUTER_PAGES
-        self.chapters = self.read_index()
+        self.places = {file: file.relative_to(DOCS) for file in files if not is_litter(file)} | OUTER_PAGES
+        listed = self.read_index()
+        self.chapters = [chapter for chapter in listed if chapter.part != INTERNALS]
+        for chapter in listed:
+            if chapter.part == INTERNALS:
+                self.places.pop(chapter.file, None)
         for chapter in self.chapters:
             self.places.setdefault(chapter.file, chapter.file)
         self.samples = {chapter.file for chapter in self.chapters if chapter.file.suffix in SAMPLE_LANGUAGES}
@@ -62,16 +76,19 @@ class Manual:
 
     def read_index(self) -> list[Chapter]:
         chapters: dict[Path, Chapter] = {}
-        part = ""
+        part = group = ""
         for line in INDEX_LINE.finditer(self.read(INDEX)):
             if line["part"]:
                 part = line["part"]
+                group = ""
+            elif line["group"]:
+                group = line["group"]
             elif part and (link := resolve(INDEX, line["address"])):
                 if not (self.repository / link.target).is_file():
                     raise ManualError(f"{INDEX} lists {link.target}, which is not a file")
                 if link.target in chapters:
                     raise ManualError(f"{INDEX} lists {link.target} twice")
-                chapters[link.target] = Chapter(part, line["title"], link.target)
+                chapters[link.target] = Chapter(part, group, line["title"], link.target)
         omitted = [str(file) for file in self.places if file.suffix == ".md" and file not in (INDEX, *chapters)]
         if omitted:
             raise ManualError(f"{INDEX} needs a line `- [Title](path.md): what it covers` for {', '.join(omitted)}")
@@ -84,14 +101,14 @@ class Manual:
     def summary(self) -> str:
         """The navigation, in the form of mdBook's SUMMARY.md."""
         lines = ["# Summary", "", f"[Contents]({self.places[INDEX]})"]
-        part = ""
+        section = ""
         for chapter in self.chapters:
             page = self.page_in_book(chapter.file)
             if page.suffix != ".md":
                 continue
-            if chapter.part != part:
-                part = chapter.part
-                lines += ["", f"# {part}", ""]
+            if chapter.section != section:
+                section = chapter.section
+                lines += ["", f"# {section}", ""]
             lines.append(f"- [{chapter.title}]({page})")
         return "\n".join(lines) + "\n"
 
@@ -148,6 +165,11 @@ class Manual:
                 page = f"# {chapter.title}\n\nThis is the file [`{name}`]({name}).\n\n{block}\n"
                 (directory / self.page_in_book(chapter.file)).write_text(page, encoding="utf-8")
         (directory / "SUMMARY.md").write_text(self.summary(), encoding="utf-8")
+
+
+def is_litter(file: Path) -> bool:
+    """An editor's hidden files and the caches of the Python examples must not reach a package."""
+    return any(name.startswith(".") or name == "__pycache__" for name in file.parts)
 
 
 def mask(found: re.Match[str]) -> str:

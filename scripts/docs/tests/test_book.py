@@ -19,8 +19,18 @@ INDEX = """# Manual
 ## Run
 
 - [Back up](tasks/backup.md): how, and [when](tasks/backup.md#schedule)
+
+### Files
+
 - [Settings](node.toml): all of them
+
+## Internals
+
 - [Faults](../jepsen/README.md): the harness
+
+### Design
+
+- [Storage](storage.md): the log
 """
 GUIDE = """# Back up
 
@@ -34,6 +44,8 @@ echo '[kept](nowhere.md) <!-- kept -->'
 
 ## Schedule
 
+The [design](../storage.md#log) has the reasons.
+
 ```mermaid
 a --> b["x<br>y"]
 ```
@@ -45,6 +57,7 @@ FILES = {
     "src/job.rs": "",
     "docs/README.md": INDEX,
     f"{DOCS}/tasks/backup.md": GUIDE,
+    f"{DOCS}/storage.md": "# Storage\n\n## Log\n",
     "docs/node.toml": "port = 1\n",
     "docs/picture.png": "",
 }
@@ -62,7 +75,7 @@ class Copies(unittest.TestCase):
         self.assertEqual(
             book.Manual(self.write(FILES)).summary(),
             "# Summary\n\n[Contents](README.md)\n\n# Start\n\n- [Overview](overview.md)\n- [Changes](CHANGELOG.md)\n\n"
-            "# Run\n\n- [Back up](tasks/backup.md)\n- [Settings](node.toml.md)\n- [Faults](jepsen/README.md)\n",
+            "# Run\n\n- [Back up](tasks/backup.md)\n\n# Run: Files\n\n- [Settings](node.toml.md)\n",
         )
 
     def test_a_wrong_index_or_a_link_to_nothing_is_refused(self):
@@ -83,6 +96,21 @@ class Copies(unittest.TestCase):
         self.assertIn("[the start](../overview.md#try-it), [settings](../node.toml) and `a[0]` (`src/job.rs`).", guide)
         self.assertIn("echo '[kept](nowhere.md) <!-- kept -->'", guide)
         self.assertNotIn("hidden", guide)
+
+    def test_internals_and_litter_stay_behind_and_links_to_internals_name_the_file(self):
+        litter = {"docs/examples/__pycache__/a.pyc": "", "docs/.cache/b": ""}
+        manual = book.Manual(self.write(FILES | litter))
+        copy, source = self.write({}), self.write({})
+        manual.write_pages(copy, for_book=False)
+        manual.write_book_source(source)
+        self.assertEqual(
+            sorted(str(file.relative_to(copy)) for file in copy.rglob("*") if file.is_file()),
+            ["CHANGELOG.md", "README.md", "node.toml", "overview.md", "picture.png", "tasks/backup.md"],
+        )
+        self.assertIn(f"The design (`{DOCS}/storage.md`) has", (copy / "tasks/backup.md").read_text())
+        self.assertIn("- Faults (`jepsen/README.md`)", (copy / "README.md").read_text())
+        self.assertFalse((source / "storage.md").exists())
+        self.assertIn(f'source tree: {DOCS}/storage.md">design</abbr>', (source / "tasks/backup.md").read_text())
 
     def test_the_book_shows_samples_as_pages_and_draws_diagrams(self):
         source = self.write({})
