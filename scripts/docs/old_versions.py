@@ -1,12 +1,16 @@
 """Finds the places where a page names an earlier release or the number of a feature level."""
 
 import re
+import subprocess
+import sys
+import tomllib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 from links import COMMENT_OR_CODE_SPAN, FENCED_CODE, blank
 
+ROOT = Path(__file__).resolve().parents[2]
 HISTORY_PAGES = (
     "CHANGELOG.md",
     "docs/compatibility.md",
@@ -58,3 +62,26 @@ def find_mentions(page: str, text: str, releases: Sequence[str]) -> Iterator[Men
     for number, line in enumerate(prose(page, text).split("\n"), 1):
         for found in pattern.finditer(line):
             yield Mention(number, found[0])
+
+
+def main() -> None:
+    present_version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    releases = earlier_releases((ROOT / "docs/compatibility.md").read_text(), present_version)
+    if not releases:
+        sys.exit("docs/compatibility.md has no table of versions")
+    command = ["git", "ls-files", "-z", "-co", "--exclude-standard", "*.md", "docs/*.toml"]
+    listed = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")
+    pages = [page for page in listed if (ROOT / page).is_file() and not is_exempt(page)]
+    problems = [
+        f'{page}:{mention.line}: names "{mention.text}"'
+        for page in pages
+        for mention in find_mentions(page, (ROOT / page).read_text(), releases)
+    ]
+    if problems:
+        advice = f"Describe the present version, and move what still holds to one of {', '.join(HISTORY_PAGES)}."
+        sys.exit("\n".join([*problems, advice]))
+    print(f"Checked {len(pages)} pages for old versions.")
+
+
+if __name__ == "__main__":
+    main()

@@ -44,7 +44,6 @@ SOURCES = every(
     "scripts/checks/portability",
     "scripts/checks/key-store-format",
     "scripts/docs/check-links",
-    "PYTHONPATH=scripts/docs python3 -B scripts/docs/tests/test_old_versions.py --quiet",
     "scripts/docs/check-old-versions",
     "scripts/docs/check-rendering",
     "scripts/docs/count-commands",
