@@ -23,16 +23,20 @@ def main():
     with browser.chromium() as open_tab:
         lose_linked_domain(open_tab)
         regions = "frankfurt,frankfurt,dublin,dublin,stockholm"
-        cluster = Cluster(f"--domain-name eu --regions {regions} --zones a,b,a,b,a --survive region")
+        backups = f'[backup]\nto = "{Path("backups").resolve()}"\n'
+        cluster = Cluster(f"--domain-name eu --regions {regions} --zones a,b,a,b,a --survive region", backups)
+        run("conclave backup journal set require")
+        wait_for("the journal's first backup", lambda: conclave("backup journal status")["all_saved"])
         tab = open_tab(start_console(flags="--timeout 10"))
         run("conclave backup create --to backups")
         run_drill(tab)
         open_report(tab)
-        run("conclave backup create --to backups")
+        backup = conclave("backup create --to backups")["id"]
         for share in cluster.shares:
             run(f"conclave operator prove --share-file {share}")
         tab.visit("drills")
-        assert tab.find("region", "Backups").locator("tbody tr").count() == 2
+        rows = tab.find("region", "Backups").locator("tbody tr")
+        assert rows.count() >= 2 and rows.filter(has_text=backup).count() == 1
         tab.photograph("drills")
         kill_leader(tab, cluster)
         open_node(tab)
