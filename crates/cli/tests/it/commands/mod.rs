@@ -18,3 +18,4 @@ mod reference_formats;
 mod reference_numbers;
 mod terminal;
 mod usability;
+mod vectors;
