@@ -63,8 +63,7 @@ mod tests {
     fn a_certificate_is_due_halfway_unless_its_cluster_may_lack_an_issuing_ca() {
         let start = UNIX_EPOCH + Duration::from_millis(START_MS);
         let files = create_ca(&"test".parse().unwrap(), 3_650, start).unwrap();
-        let root =
-            CertificateAuthority::load(&files.certificate_pem, files.key_pem.expose()).unwrap();
+        let root = CertificateAuthority::from_issued(&files).unwrap();
         let load = |chain: &str, key: &str| {
             let ca = files.certificate_pem.as_bytes();
             TlsMaterial::from_pem(

@@ -45,7 +45,7 @@ pub use symmetric::{aead, digest, foreign_aead, gmac, hkdf, hmac, key_wrap, totp
 
 pub use aead::AeadError;
 pub use conclave_memory::with_wiped_stack;
-pub use digest::{Hash, blake3, sha256};
+pub use digest::{Hash, blake3, sha256, sha256_secret};
 pub use ed25519::{SigningKey, VerifyingKey};
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};
 pub use hmac::hmac_sha256;

@@ -20,6 +20,13 @@ pub const KEY_LEN: usize = 32;
 pub struct Secret(SecretBytes);
 
 impl Secret {
+    /// Generates `len` random bytes.
+    pub fn generate(len: usize, entropy: &mut dyn Entropy) -> Self {
+        let mut secret = Self::zeroed(len);
+        entropy.fill(secret.expose_mut());
+        secret
+    }
+
     /// Copies `bytes` into secret memory and wipes the original.
     pub fn from_vec(mut bytes: Vec<u8>) -> Self {
         let secret = Self::copy_from(&bytes);
@@ -52,6 +59,11 @@ impl Secret {
         &mut self.0
     }
 
+    /// Copies the secret, for the few callers that need ownership.
+    pub fn duplicate(&self) -> Self {
+        Self::copy_from(self.expose())
+    }
+
     /// Length in bytes.
     pub fn len(&self) -> usize {
         self.0.len()
@@ -66,6 +78,11 @@ impl Secret {
     pub fn ct_eq(&self, other: &[u8]) -> bool {
         self.0.ct_eq(other).into()
     }
+
+    /// Like [`Secret::ct_eq`], for two secrets.
+    pub fn ct_eq_secret(&self, other: &Self) -> bool {
+        self.ct_eq(other.expose())
+    }
 }
 
 impl fmt::Debug for Secret {
@@ -75,14 +92,12 @@ impl fmt::Debug for Secret {
 }
 
 /// A 256-bit symmetric key, wiped on drop.
-pub struct Key(SecretBytes);
+pub struct Key(Secret);
 
 impl Key {
     /// Generates a random key.
     pub fn generate(entropy: &mut dyn Entropy) -> Self {
-        let mut key = Self::zeroed();
-        entropy.fill(&mut key.0);
-        key
+        Self(Secret::generate(KEY_LEN, entropy))
     }
 
     /// Copies a key into secret memory. The caller must wipe the original.
@@ -93,45 +108,53 @@ impl Key {
         if bytes.len() != KEY_LEN {
             return Err(KeyLengthError { found: bytes.len() });
         }
-        let mut key = Self::zeroed();
-        key.0.copy_from_slice(bytes);
-        Ok(key)
+        Ok(Self(Secret::copy_from(bytes)))
+    }
+
+    /// Copies a secret that should be a key, such as the result of a decryption.
+    ///
+    /// # Errors
+    /// [`KeyLengthError`] unless there are exactly 32 bytes.
+    pub fn from_secret(secret: &Secret) -> Result<Self, KeyLengthError> {
+        Self::from_slice(secret.expose())
     }
 
     /// Copies `bytes` into secret memory and wipes the original.
     #[expect(clippy::boxed_local, reason = "an array by value would stay on the caller's stack")]
     pub fn from_array(mut bytes: Box<[u8; KEY_LEN]>) -> Self {
-        let mut key = Self::zeroed();
-        key.0.copy_from_slice(bytes.as_slice());
+        let key = Self(Secret::copy_from(bytes.as_slice()));
         bytes.zeroize();
         key
     }
 
     /// The secret bytes. Do not keep copies.
     pub fn expose(&self) -> &[u8; KEY_LEN] {
-        self.0.first_chunk().expect("allocated with KEY_LEN bytes")
+        self.0.expose().first_chunk().expect("allocated with KEY_LEN bytes")
+    }
+
+    /// The key as a secret of any length, for example to encrypt it.
+    pub fn as_secret(&self) -> &Secret {
+        &self.0
     }
 
     /// Copies the key, for the few callers that need ownership.
     pub fn duplicate(&self) -> Self {
-        let mut key = Self::zeroed();
-        key.0.copy_from_slice(&self.0);
-        key
+        Self(self.0.duplicate())
     }
 
     /// Compares in constant time.
     pub fn ct_eq(&self, other: &Self) -> bool {
-        self.0.ct_eq(&*other.0).into()
+        self.0.ct_eq_secret(&other.0)
     }
 
     /// Allocates a zero key to fill in place. Building a key elsewhere would leave a copy behind.
     pub(crate) fn zeroed() -> Self {
-        Self(SecretBytes::zeroed(KEY_LEN))
+        Self(Secret::zeroed(KEY_LEN))
     }
 
     /// The bytes, to be written in place.
     pub(crate) fn expose_mut(&mut self) -> &mut [u8; KEY_LEN] {
-        self.0.first_chunk_mut().expect("allocated with KEY_LEN bytes")
+        self.0.expose_mut().first_chunk_mut().expect("allocated with KEY_LEN bytes")
     }
 }
 

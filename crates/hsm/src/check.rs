@@ -3,7 +3,7 @@
 //! Each step has its own connection, as after a restart. So the check also finds a token that
 //! forgets a key, or forgets the destruction of a key.
 
-use conclave_crypto::{Entropy, Key, Secret, SystemEntropy};
+use conclave_crypto::{Entropy, Key, SystemEntropy};
 
 use crate::description::TokenDescription;
 use crate::error::HsmError;
@@ -54,7 +54,7 @@ impl Checker<'_> {
     async fn try_key(&mut self) {
         let label = random_label();
         let share = Key::generate(&mut SystemEntropy);
-        let plaintext = Secret::copy_from(share.expose());
+        let plaintext = share.as_secret().duplicate();
         let wrap = async |hsm: &Hsm| hsm.wrap(label.clone(), AAD.to_vec(), plaintext).await;
         let wrapped = self.run_step("wrap", wrap).await;
         if let Some(wrapped) = &wrapped {
@@ -96,7 +96,11 @@ impl Checker<'_> {
     async fn try_unwrap(&mut self, label: &KeyLabel, share: &Key, wrapped: &[u8]) {
         let unwrap = async |hsm: &Hsm| {
             let found = hsm.unwrap(label.clone(), AAD.to_vec(), wrapped.to_vec()).await?;
-            require(found.ct_eq(share.expose()), "C_Decrypt", "the data differs from the plaintext")
+            require(
+                found.ct_eq_secret(share.as_secret()),
+                "C_Decrypt",
+                "the data differs from the plaintext",
+            )
         };
         if self.run_step("unwrap", unwrap).await.is_none() {
             return;

@@ -46,7 +46,7 @@ impl Connector {
     /// [`HsmError`]. After [`HsmError::PinRefused`], no login is attempted until the PIN changes.
     pub fn connect(&mut self) -> Result<TokenSession, HsmError> {
         let PinReadings { likely: pin, other } = self.settings.pin.readings()?;
-        if self.refused.as_ref().is_some_and(|refused| refused.ct_eq(pin.expose())) {
+        if self.refused.as_ref().is_some_and(|refused| refused.ct_eq_secret(&pin)) {
             return Err(self.pin_refused());
         }
         let module = Module::open(&self.settings.module, &self.clock)?;

@@ -19,6 +19,7 @@ use crate::{
     dates::{DAY_SECS, date_time, day, unix_secs},
     identity::{self, Identity, IdentityError, IdentityKind},
     name::{ClusterName, NodeName, PrincipalName, RegionName, truncated},
+    private_key_pem::PrivateKeyPem,
 };
 
 /// The maximum validity in days: 20 years, the lifetime of a CA.
@@ -153,6 +154,14 @@ impl CertificateAuthority {
         let allows_intermediates =
             constraints.is_some_and(|it| it.value.path_len_constraint != Some(0));
         Ok(Self { certificate, cluster, not_before, not_after, allows_intermediates, key })
+    }
+
+    /// Like [`Self::load`], for the result of [`create_ca`].
+    ///
+    /// # Errors
+    /// See [`Self::load`].
+    pub fn from_issued(ca: &IssuedCertificate) -> Result<Self, IssueError> {
+        Self::load(&ca.certificate_pem, ca.key_pem.expose())
     }
 
     /// Whether the path length allows an intermediate CA. Conclave ignores the path length of a
@@ -340,26 +349,6 @@ pub struct IssuedCertificate {
     pub certificate_pem: String,
     /// The matching private key.
     pub key_pem: PrivateKeyPem,
-}
-
-/// A private key as PKCS#8 PEM: wiped when dropped, hidden from `Debug`.
-pub struct PrivateKeyPem(Zeroizing<String>);
-
-impl PrivateKeyPem {
-    pub(crate) fn from_key(key: &KeyPair) -> Self {
-        Self(Zeroizing::new(key.serialize_pem()))
-    }
-
-    /// The PEM text, to be written with [`write_private`](crate::write_private).
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for PrivateKeyPem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PrivateKeyPem(hidden)")
-    }
 }
 
 /// Why issuing failed.

@@ -27,6 +27,7 @@ mod material;
 mod name;
 mod path;
 mod pem_content;
+mod private_key_pem;
 mod provider;
 mod tls;
 
@@ -41,8 +42,7 @@ pub use inspect::{
 };
 pub use issue::{
     BACKDATED_SECS, CertificateAuthority, CertificateRequest, DAYS_MAX, GeneratedRequest,
-    HOSTS_MAX, IssueError, IssuedCertificate, PrivateKeyPem, create_ca, create_request,
-    create_request_for,
+    HOSTS_MAX, IssueError, IssuedCertificate, create_ca, create_request, create_request_for,
 };
 pub use material::server_certificate::ServerCertificate;
 pub use material::{
@@ -52,6 +52,7 @@ pub use material::{
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
 pub use path::{CaChainError, ChainError, Flaw, check_ca_chain, mask_certificate};
 pub use pem_content::PemContent;
+pub use private_key_pem::PrivateKeyPem;
 pub use tls::config::{
     ConfigError, api_client_config, api_server_config, distrustful_client_config,
     peer_client_config, peer_server_config, peer_server_name, session_client_config,

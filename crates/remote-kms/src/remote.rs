@@ -75,7 +75,7 @@ impl RemoteKms {
     pub async fn decrypt(&self, ciphertext: &[u8], context: &KmsContext) -> Result<Key, KmsError> {
         self.record(&self.resolver.without_kept_addresses(), |resolver| async move {
             let plaintext = self.open(&resolver).await?.decrypt(ciphertext, context).await?;
-            Key::from_slice(plaintext.expose())
+            Key::from_secret(&plaintext)
                 .map_err(|_| KmsError::new("the KMS returned no data key; check the share file"))
         })
         .await
@@ -117,7 +117,8 @@ impl RemoteKms {
         let session = self.open(&resolver).await?;
         let ciphertext = session.encrypt(&data_key, context).await?;
         let fits = (1..=KMS_CIPHERTEXT_LEN_MAX).contains(&ciphertext.len());
-        if !fits || !session.decrypt(&ciphertext, context).await?.ct_eq(data_key.expose()) {
+        if !fits || !session.decrypt(&ciphertext, context).await?.ct_eq_secret(data_key.as_secret())
+        {
             return Err(KmsError::new(
                 "the KMS does not return what it has encrypted; check the endpoint",
             ));

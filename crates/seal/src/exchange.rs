@@ -108,7 +108,7 @@ impl ShareRequest {
         }
         let y = hpke::hpke_open(&self.hpke, &self.info, &[], &response.encrypted)
             .map_err(|_| ShareResponseError::NotAuthentic)?;
-        let y = Key::from_slice(y.expose()).map_err(|_| ShareResponseError::NotAuthentic)?;
+        let y = Key::from_secret(&y).map_err(|_| ShareResponseError::NotAuthentic)?;
         let holder = epoch.holder(self.releaser).ok_or(ShareResponseError::WrongShare)?;
         let share = Share { x: holder.x, y };
         epoch
@@ -280,8 +280,9 @@ impl Release {
         if key.verifying_key() != self.own_key {
             return Err(ReleaseError::OwnShare);
         }
-        let encrypted = hpke::hpke_seal(&self.hpke, &self.info, &[], own.y.expose(), entropy)
-            .map_err(|_| ReleaseError::Malformed)?;
+        let encrypted =
+            hpke::hpke_seal_secret(&self.hpke, &self.info, &[], own.y.as_secret(), entropy)
+                .map_err(|_| ReleaseError::Malformed)?;
         Ok(ReleaseShareResponse { epoch: self.epoch.0, encrypted })
     }
 }

@@ -33,6 +33,7 @@ pub mod operator;
 pub mod proof;
 pub mod restart_readiness;
 pub mod rules;
+mod secret_free;
 pub mod shares;
 pub mod start_code;
 
@@ -49,6 +50,7 @@ pub use membership::Roster;
 pub use node::{NodeSeal, SealEffect, SealState};
 pub use operator::share::{OperatorShareText, OperatorSplit};
 pub use operator::{OperatorKey, OperatorKeyRecord, RecoveryKind, RecoveryPublicKey};
+pub use secret_free::SecretFree;
 pub use shares::delivery::Delivery;
 pub use shares::epoch::{HolderSecrets, ShareEpoch};
 pub use shares::epochs::{DealingFacts, DealingState, ShareEpochs};

@@ -73,7 +73,8 @@ impl StartCode {
     ) -> (Self, Vec<u8>) {
         let salt = Key::generate(entropy);
         let code = Self::compute(keys, salt.expose());
-        let encrypted = aead::encrypt(&code.salt_key(), entropy, labels::SALT_AAD, salt.expose());
+        let encrypted =
+            aead::encrypt_secret(&code.salt_key(), entropy, labels::SALT_AAD, salt.as_secret());
         (code, encrypted)
     }
 

@@ -15,7 +15,7 @@ use conclave_client::{Client, ClientConfig};
 use conclave_load::Measurement;
 use conclave_pki::{
     CertificateAuthority, ClusterName, IdentityKind, NodeName, PrincipalName, TlsFiles,
-    TlsMaterial, create_ca, write_private, write_public,
+    TlsMaterial, create_ca, write_public,
 };
 use conclave_platform::files::sync_data;
 
@@ -114,7 +114,7 @@ fn create_certificates(dir: &Path) -> Result<(), CliError> {
     let cluster: ClusterName = "bench".parse()?;
     let ca = create_ca(&cluster, 1, now)?;
     write_public(&dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
-    let issuer = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+    let issuer = CertificateAuthority::from_issued(&ca)?;
     let node: NodeName = "echo".parse()?;
     let client: PrincipalName = "bench".parse()?;
     let issued = [
@@ -123,7 +123,7 @@ fn create_certificates(dir: &Path) -> Result<(), CliError> {
     ];
     for (name, issued) in issued {
         write_public(&dir.join(format!("{name}.pem")), issued.certificate_pem.as_bytes())?;
-        write_private(&dir.join(format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
+        issued.key_pem.write_to(&dir.join(format!("{name}.key")))?;
     }
     Ok(())
 }

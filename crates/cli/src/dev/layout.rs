@@ -89,13 +89,13 @@ impl Layout {
         let cluster: ClusterName = CLUSTER.parse()?;
         let ca = create_ca(&cluster, DAYS, now)?;
         write_public(&pki.join("ca.pem"), ca.certificate_pem.as_bytes())?;
-        write_private(&pki.join("ca.key"), ca.key_pem.expose().as_bytes())?;
-        let issuer = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        ca.key_pem.write_to(&pki.join("ca.key"))?;
+        let issuer = CertificateAuthority::from_issued(&ca)?;
         for name in ROLES.iter().chain([&DEV_PRINCIPAL]) {
             let client: PrincipalName = name.parse()?;
             let issued = issuer.issue_client(&client, DAYS, now)?;
             write_public(&pki.join(format!("{name}.pem")), issued.certificate_pem.as_bytes())?;
-            write_private(&pki.join(format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
+            issued.key_pem.write_to(&pki.join(format!("{name}.key")))?;
         }
 
         let ports = Ports::claim(sites.len() * 3).map_err(CliError::Runtime)?;
@@ -110,7 +110,7 @@ impl Layout {
             let issued = issuer.issue_node(&node, Some(&region), &hosts, DAYS, now)?;
             write_public(&node_dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
             write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
-            write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;
+            issued.key_pem.write_to(&node_dir.join("node.key"))?;
             let mut plan = NodePlan {
                 api: format!("127.0.0.1:{}", ports[0]),
                 peer: format!("127.0.0.1:{}", ports[1]),
@@ -169,7 +169,7 @@ impl Layout {
         let issued = self.issuer.issue_client(&name.parse()?, DAYS, self.created)?;
         let staged = self.staged_tls_files(name);
         write_public(&staged.cert, issued.certificate_pem.as_bytes())?;
-        write_private(&staged.key, issued.key_pem.expose().as_bytes())?;
+        issued.key_pem.write_to(&staged.key)?;
         let TlsFiles { cert, key, .. } = tls_files(&self.dir, name);
         let script = export_line("CONCLAVE_CLIENT_CERT", &cert.display().to_string())
             + &export_line("CONCLAVE_CLIENT_KEY", &key.display().to_string());
@@ -184,7 +184,7 @@ impl Layout {
             fs::create_dir_all(&dir).map_err(|error| file_error("create", &dir, error))?;
             write_public(&dir.join("ca.pem"), other.ca_pem.as_bytes())?;
             write_public(&dir.join("client.pem"), issued.certificate_pem.as_bytes())?;
-            write_private(&dir.join("client.key"), issued.key_pem.expose().as_bytes())?;
+            issued.key_pem.write_to(&dir.join("client.key"))?;
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ impl PrivateKey {
         let other = Self::from_key(self.curve, other.map_err(|_| KeyError::Inconsistent)?)?;
         let ours = self.agree(&other.public).map_err(|_| KeyError::Inconsistent)?;
         let theirs = other.agree(&self.public).map_err(|_| KeyError::Inconsistent)?;
-        if ours.ct_eq(theirs.expose()) { Ok(()) } else { Err(KeyError::Inconsistent) }
+        if ours.ct_eq_secret(&theirs) { Ok(()) } else { Err(KeyError::Inconsistent) }
     }
 }
 

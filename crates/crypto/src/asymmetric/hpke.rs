@@ -58,7 +58,7 @@ impl HpkePrivateKey {
 
     /// Copies the raw private key, to be encrypted and stored.
     pub fn to_secret(&self) -> Secret {
-        Secret::copy_from(self.private.expose())
+        self.private.as_secret().duplicate()
     }
 
     /// The matching public key.
@@ -124,6 +124,31 @@ pub fn hpke_seal(
     let to = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&to.0)
         .expect("32 bytes are a public key of X25519");
     seal::<X25519HkdfSha256>(&to, info, aad, plaintext, entropy)
+}
+
+/// Like [`hpke_seal`], for a plaintext in secret memory.
+///
+/// # Errors
+/// See [`hpke_seal`].
+pub fn hpke_seal_secret(
+    to: &HpkePublicKey,
+    info: &[u8],
+    aad: &[u8],
+    plaintext: &Secret,
+    entropy: &mut dyn Entropy,
+) -> Result<Vec<u8>, HpkeError> {
+    hpke_seal(to, info, aad, plaintext.expose(), entropy)
+}
+
+/// [`hpke_seal_secret`] with any KEM.
+pub(super) fn seal_secret<K: Kem>(
+    to: &K::PublicKey,
+    info: &[u8],
+    aad: &[u8],
+    plaintext: &Secret,
+    entropy: &mut dyn Entropy,
+) -> Result<Vec<u8>, HpkeError> {
+    seal::<K>(to, info, aad, plaintext.expose(), entropy)
 }
 
 /// [`hpke_seal`] with any KEM.

@@ -196,7 +196,7 @@ impl DecapsulationKey {
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let sent = self.public.encapsulate().map_err(|_| KeyError::Inconsistent)?;
         let received = self.decapsulate(&sent.ciphertext).map_err(|_| KeyError::Inconsistent)?;
-        if received.ct_eq(sent.shared_secret.expose()) {
+        if received.ct_eq_secret(&sent.shared_secret) {
             Ok(())
         } else {
             Err(KeyError::Inconsistent)

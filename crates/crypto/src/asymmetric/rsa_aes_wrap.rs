@@ -20,7 +20,7 @@ pub fn wrap(
     entropy: &mut dyn Entropy,
 ) -> Result<Vec<u8>, WrapError> {
     let kek = Key::generate(entropy);
-    let mut wrapped = recipient.encrypt(oaep, kek.expose())?;
+    let mut wrapped = recipient.encrypt_secret(oaep, kek.as_secret())?;
     wrapped.extend_from_slice(&key_wrap::wrap(&kek, material)?);
     Ok(wrapped)
 }
@@ -33,7 +33,7 @@ pub fn wrap(
 pub fn unwrap(key: &DecryptingKey, oaep: Oaep, wrapped: &[u8]) -> Result<Secret, UnwrapError> {
     let modulus_len = key.public().size().modulus_len();
     let (kek, material) = wrapped.split_at_checked(modulus_len).ok_or(UnwrapError)?;
-    let kek = key.decrypt(oaep, kek).ok().and_then(|kek| Key::from_slice(kek.expose()).ok());
+    let kek = key.decrypt(oaep, kek).ok().and_then(|kek| Key::from_secret(&kek).ok());
     let is_key = kek.is_some();
     let decrypted = key_wrap::unwrap(&kek.unwrap_or_else(Key::zeroed), material);
     decrypted.ok().filter(|_| is_key).ok_or(UnwrapError)

@@ -78,6 +78,20 @@ impl XWingPublicKey {
         hpke::seal::<XWing>(&self.to_library(), info, aad, plaintext, entropy)
     }
 
+    /// Like [`Self::seal`], for a plaintext in secret memory.
+    ///
+    /// # Errors
+    /// [`HpkeError::TooLong`].
+    pub fn seal_secret(
+        &self,
+        info: &[u8],
+        aad: &[u8],
+        plaintext: &Secret,
+        entropy: &mut dyn Entropy,
+    ) -> Result<Vec<u8>, HpkeError> {
+        hpke::seal_secret::<XWing>(&self.to_library(), info, aad, plaintext, entropy)
+    }
+
     /// The shared secret of the KEM alone, which the self-test compares with the published value.
     pub(crate) fn shared_secret(&self, entropy: &mut dyn Entropy) -> Option<Vec<u8>> {
         let encapsulation =

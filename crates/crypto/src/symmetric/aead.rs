@@ -37,6 +37,16 @@ pub fn encrypt(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8
     encrypted
 }
 
+/// Like [`encrypt`], for a plaintext in secret memory.
+pub fn encrypt_secret(
+    key: &Key,
+    entropy: &mut dyn Entropy,
+    aad: &[u8],
+    plaintext: &Secret,
+) -> Vec<u8> {
+    encrypt(key, entropy, aad, plaintext.expose())
+}
+
 /// Decrypts a message from [`encrypt`], given the same key and `aad`.
 ///
 /// # Errors

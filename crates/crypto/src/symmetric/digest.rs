@@ -3,6 +3,8 @@
 use aws_lc_rs::digest::{self, Context, SHA256, SHA384, SHA512};
 use zeroize::Zeroize;
 
+use crate::secret::Secret;
+
 /// Length of a SHA-256 digest, in bytes.
 pub const DIGEST_LEN: usize = 32;
 
@@ -29,6 +31,11 @@ pub fn sha256(parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
     let mut out = [0; DIGEST_LEN];
     out.copy_from_slice(digest.as_ref());
     out
+}
+
+/// The SHA-256 hash of a secret. Whoever has the hash can test guesses of the secret.
+pub fn sha256_secret(secret: &Secret) -> [u8; DIGEST_LEN] {
+    sha256(&[secret.expose()])
 }
 
 fn sha256_joined(parts: &[&[u8]]) -> digest::Digest {

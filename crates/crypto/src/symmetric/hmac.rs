@@ -88,9 +88,7 @@ impl MacAlgorithm {
 
     /// Generates [`Self::key_len`] bytes of key material.
     pub fn generate(self, entropy: &mut dyn Entropy) -> Secret {
-        let mut key = Secret::zeroed(self.key_len());
-        entropy.fill(key.expose_mut());
-        key
+        Secret::generate(self.key_len(), entropy)
     }
 
     fn algorithm(self) -> hmac::Algorithm {

@@ -11,7 +11,7 @@ use conclave_kms::journal::reencrypt_entry;
 use conclave_kms::residency::Rules;
 use conclave_proto::record::{DomainKeys, JournalEntry, JournalRecord, Residency};
 use conclave_seal::keyring::SavedDomainKeys;
-use conclave_seal::{Keyring, OperatorKeyRecord};
+use conclave_seal::{Keyring, OperatorKeyRecord, SecretFree};
 use conclave_store::{Kind, MemoryStore, RecordId};
 use prost::Message;
 use zeroize::Zeroizing;
@@ -79,14 +79,14 @@ impl<'a> Keyrings<'a> {
     /// Like [`Self::decrypt_record`], and encrypts the record for the source.
     pub(crate) fn reencrypt_record(&self, record: RecordId, blob: &[u8]) -> Option<JournalRecord> {
         let plaintext = self.decrypt_record(record, blob)?;
-        let blob = self.source.encrypt_record(&record, plaintext.expose(), &mut SystemEntropy);
+        let blob = self.source.encrypt_secret_record(&record, &plaintext, &mut SystemEntropy);
         Some(JournalRecord { id: record.to_bytes().to_vec(), blob })
     }
 
     /// The residency rules in the encrypted `blob`, if a known key decrypts it.
     pub(crate) fn decrypt_rules(&self, blob: &[u8]) -> Option<Rules> {
         let plaintext = self.decrypt_record(RecordId::singleton(Kind::Residency), blob)?;
-        let Residency { version, rules } = Residency::decode(plaintext.expose()).ok()?;
+        let Residency { version, rules } = Residency::from_plaintext(&plaintext).ok()?;
         Rules::parse(version, &rules).ok()
     }
 

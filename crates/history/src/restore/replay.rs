@@ -149,7 +149,7 @@ impl Replay {
                         .decrypt_record(&record, &old)
                         .map_err(|_| UNREADABLE_KEYS)?;
                     let new = keyring.decrypt_record(&record, &new).map_err(|_| UNREADABLE_KEYS)?;
-                    summary.stored_keys.changed += usize::from(old.expose() != new.expose());
+                    summary.stored_keys.changed += usize::from(!old.ct_eq_secret(&new));
                 }
                 (_, None) => {}
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use conclave_kms::journal::SavedKey;
 use conclave_kms::{Account, KeyId};
 use conclave_proto::record::{self, JournalEntry, JournalRecord};
-use conclave_seal::Keyring;
+use conclave_seal::{Keyring, SecretFree};
 use conclave_store::{Kind, MemoryStore, RecordId, View, public};
 use prost::Message;
 
@@ -158,13 +158,12 @@ fn find_account(live: &MemoryStore, keyring: &Keyring, name: &str) -> Result<Acc
     account.ok_or_else(|| PlanError::NoAccount(name.to_owned()))
 }
 
-/// Only for records without key material.
-fn read_record<Record: Message + Default>(
+fn read_record<Record: SecretFree>(
     live: &MemoryStore,
     keyring: &Keyring,
     id: RecordId,
 ) -> Result<Option<Record>, PlanError> {
     let Some(blob) = public::read_bytes(live, id)? else { return Ok(None) };
     let plaintext = keyring.decrypt_record(&id, &blob).map_err(|_| UNREADABLE_KEYS)?;
-    Record::decode(plaintext.expose()).map(Some).map_err(|_| UNREADABLE_KEYS)
+    Record::from_plaintext(&plaintext).map(Some).map_err(|_| UNREADABLE_KEYS)
 }

@@ -9,7 +9,7 @@
 //! oracle. A single key signs and decrypts, because a TPM has no room for two new key pairs.
 
 use conclave_crypto::rsa::{EncryptingKey, Oaep, Padding, Scheme, VerifyingKey};
-use conclave_crypto::{Hash, Secret, SigningInput, sha256};
+use conclave_crypto::{Hash, Secret, SigningInput, sha256, sha256_secret};
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
@@ -82,7 +82,7 @@ impl RsaOaep<'_> {
         let key = self.keys.find_by_id(WrapMechanism::RsaOaep, label, parts.key_id)?;
         // For a forged ciphertext, the signature and its hash are secrets.
         let signature = Secret::from_vec(self.sign(&key, &tag_message(parts.body, aad))?);
-        if !Secret::copy_from(&sha256(&[signature.expose()])).ct_eq(parts.tag) {
+        if !Secret::copy_from(&sha256_secret(&signature)).ct_eq(parts.tag) {
             return Err(HsmError::NotAuthentic { label: label.clone() });
         }
         self.decrypt(&key, parts.oaep, parts.ciphertext).map_err(|error| classify_error(&error))

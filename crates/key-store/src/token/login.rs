@@ -69,7 +69,7 @@ impl Launcher {
         workers: usize,
     ) -> Result<LoggedIn, DeviceError> {
         let launcher = Arc::clone(self);
-        let pin = Secret::copy_from(pin.expose());
+        let pin = pin.duplicate();
         let (mut sender, outcome) = oneshot::channel();
         tokio::spawn(async move {
             let _turn = tokio::select! {

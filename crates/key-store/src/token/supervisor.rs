@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_crypto::Secret;
 use conclave_kms::key_stores::{DeviceError, Login, ObjectLabel};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -46,7 +45,7 @@ impl Supervisor {
     pub(super) fn start(launcher: &Arc<Launcher>, login: &Login) -> Self {
         let (sender, phase) = watch::channel(Phase::Starting);
         let hints = Arc::<Hints>::default();
-        let own = Login { pin: Secret::copy_from(login.pin.expose()), set_ms: login.set_ms };
+        let own = Login { pin: login.pin.duplicate(), set_ms: login.set_ms };
         let task = tokio::spawn(supervise(Arc::clone(launcher), own, Arc::clone(&hints), sender));
         Self { set_ms: login.set_ms, phase, hints, task: task.abort_handle() }
     }

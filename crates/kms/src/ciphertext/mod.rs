@@ -59,7 +59,7 @@ pub fn encrypt(
 ) -> Vec<u8> {
     let header = header.encode(PLAIN_FORMAT);
     let encrypted =
-        aead::encrypt(key, entropy, &associated_data(&header, context), plaintext.expose());
+        aead::encrypt_secret(key, entropy, &associated_data(&header, context), plaintext);
     [header.as_slice(), &encrypted].concat()
 }
 
@@ -79,7 +79,7 @@ pub fn encrypt_with_store<E>(
     let header = header.encode(STORE_FORMAT);
     let aad = associated_data(&header, context);
     let key = message_key::derive(material, salt, &aad, ask)?;
-    Ok([header.as_slice(), salt, &aead::encrypt(&key, entropy, &aad, plaintext.expose())].concat())
+    Ok([header.as_slice(), salt, &aead::encrypt_secret(&key, entropy, &aad, plaintext)].concat())
 }
 
 /// A ciphertext with a parsed header, before decryption.

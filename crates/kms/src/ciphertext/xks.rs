@@ -40,7 +40,7 @@ impl XksCiphertext {
         entropy: &mut dyn Entropy,
     ) -> Self {
         let aad = associated_data(id, PLAIN_FORMAT, version, aad);
-        Self::split(PLAIN_FORMAT, version, &aead::encrypt(key, entropy, &aad, plaintext.expose()))
+        Self::split(PLAIN_FORMAT, version, &aead::encrypt_secret(key, entropy, &aad, plaintext))
     }
 
     /// Like [`Self::encrypt`], for a key of a store. A `nonce` may repeat only with its plaintext.
@@ -54,7 +54,7 @@ impl XksCiphertext {
     ) -> Result<Self, E> {
         let aad = associated_data(id, STORE_FORMAT, version, aad);
         let key = message_key::derive(material, nonce, &aad, ask)?;
-        let encrypted = aead::encrypt(&key, &mut GivenNonce(nonce), &aad, plaintext.expose());
+        let encrypted = aead::encrypt_secret(&key, &mut GivenNonce(nonce), &aad, plaintext);
         Ok(Self::split(STORE_FORMAT, version, &encrypted))
     }
 

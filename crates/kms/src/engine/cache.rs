@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
+use conclave_seal::SecretFree;
 use conclave_store::{BlobDigest, Kind, RecordId, View};
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use prost::Message;
 
 use super::catalog::Catalog;
 use crate::model::access::{Role, Settings, default_key_policy};
@@ -84,30 +84,30 @@ impl CachedRecord {
                 Some(principal) => Self::Principal(principal.into()),
                 None => Self::Deleted,
             },
-            Kind::Role => match record::Role::decode(plaintext.expose())? {
+            Kind::Role => match record::Role::from_plaintext(plaintext)? {
                 stored if stored.deleted => Self::Deleted,
                 stored => Self::Role(Role::from_stored(stored).map_err(invalid)?.into()),
             },
             Kind::Issuer => Self::Issuer(Issuer::decode(plaintext)?.into()),
-            Kind::RoleTrusts => Self::RoleTrusts(Arc::new(Message::decode(plaintext.expose())?)),
+            Kind::RoleTrusts => Self::RoleTrusts(Arc::new(SecretFree::from_plaintext(plaintext)?)),
             Kind::AccessSettings => {
-                let stored = Message::decode(plaintext.expose())?;
+                let stored = SecretFree::from_plaintext(plaintext)?;
                 Self::Settings(Settings::from_stored(stored).map_err(invalid)?.into())
             }
             Kind::Residency => {
-                let record::Residency { version, rules } = Message::decode(plaintext.expose())?;
+                let record::Residency { version, rules } = SecretFree::from_plaintext(plaintext)?;
                 let rules = Rules::parse(version, &rules).map_err(|error| invalid(error.into()))?;
                 Self::Residency(rules.into())
             }
             Kind::CertificateFamily => Self::CertificateFamily(
-                CertificateFamily(Message::decode(plaintext.expose())?).into(),
+                CertificateFamily(SecretFree::from_plaintext(plaintext)?).into(),
             ),
             Kind::CertificateEntry => {
-                Self::CertificateEntry(Arc::new(Message::decode(plaintext.expose())?))
+                Self::CertificateEntry(Arc::new(SecretFree::from_plaintext(plaintext)?))
             }
-            Kind::Account => Self::Account(Arc::new(Message::decode(plaintext.expose())?)),
+            Kind::Account => Self::Account(Arc::new(SecretFree::from_plaintext(plaintext)?)),
             Kind::AccountIndex => Self::AccountIndex(
-                AccountIndex::parse(Message::decode(plaintext.expose())?)?.into(),
+                AccountIndex::parse(SecretFree::from_plaintext(plaintext)?)?.into(),
             ),
             Kind::KeyStore => Self::KeyStore(KeyStore::decode(plaintext)?.into()),
             _ => return Err(RecordError::Misplaced),

@@ -162,7 +162,7 @@ pub fn find_access_key(
     let Some(owner) = TxnBuilder::new(ctx).reads.principal_at(id.principal_record())? else {
         return Ok(None);
     };
-    Ok(owner.access_key(id).map(|key| (owner.name.clone(), Secret::copy_from(key.secret.expose()))))
+    Ok(owner.access_key(id).map(|key| (owner.name.clone(), key.secret.duplicate())))
 }
 
 /// Whether `refusal` goes to a caller without a valid credential. A token that does not enrol proves

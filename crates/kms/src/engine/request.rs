@@ -12,7 +12,7 @@
 use std::any::Any;
 use std::fmt;
 
-use conclave_crypto::{Entropy, Secret, sha256};
+use conclave_crypto::{Entropy, Secret, sha256, sha256_secret};
 use conclave_policy::AccountId;
 use prost::Message;
 
@@ -138,7 +138,7 @@ impl MessageDigest {
 
     pub(crate) fn compute(&self) -> [u8; 32] {
         match self {
-            Self::Deferred(encoded) => sha256(&[encoded.expose()]),
+            Self::Deferred(encoded) => sha256_secret(encoded),
             Self::Computed(digest) => *digest,
         }
     }

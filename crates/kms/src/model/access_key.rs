@@ -107,8 +107,7 @@ impl AccessKey {
         let mut id = [0; 24];
         id[..16].copy_from_slice(principal.id());
         entropy.fill(&mut id[16..]);
-        let mut random = Secret::zeroed(SECRET_RANDOM_BYTES);
-        entropy.fill(random.expose_mut());
+        let random = Secret::generate(SECRET_RANDOM_BYTES, entropy);
         let secret = Secret::from_vec(URL_SAFE.encode(random.expose()).into_bytes());
         Self {
             id: AccessKeyId(id),

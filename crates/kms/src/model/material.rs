@@ -288,6 +288,11 @@ impl Material {
         }
     }
 
+    /// Copies the stored form.
+    pub(crate) fn to_secret(&self) -> Secret {
+        Secret::copy_from(self.bytes())
+    }
+
     /// Derives the material's id with a one-way function. Equal material in two keys has two
     /// different ids.
     ///
@@ -305,7 +310,7 @@ impl Material {
 
     fn id_of(bytes: &[u8], key: KeyId) -> MaterialId {
         let hash = Secret::copy_from(&sha256(&[bytes]));
-        let hashed = Key::from_slice(hash.expose()).expect("a SHA-256 hash has a key's length");
+        let hashed = Key::from_secret(&hash).expect("a SHA-256 hash has a key's length");
         hmac_sha256(&hashed, &[b"conclave/kms/key-material-id/v1", key.bytes()])
     }
 

@@ -183,7 +183,7 @@ fn encrypt(
     // The integrity value in the answer promises AWS that these bytes decrypt.
     let integrity_value = sha256(&[aad, &parts.metadata, &parts.iv, &parts.ciphertext, &parts.tag]);
     match decrypt_parts(txn, &key, material, aad, &parts)? {
-        Some(again) if again.ct_eq(plaintext.expose()) => {
+        Some(again) if again.ct_eq_secret(plaintext) => {
             Ok(Response::XksEncrypt { parts, integrity_value })
         }
         _ => Err(DecideError::RoundTrip.into()),

@@ -119,7 +119,7 @@ impl OldKeyring {
 }
 
 fn to_key(secret: Option<Secret>) -> Result<Key, MigrateError> {
-    secret.and_then(|it| Key::from_slice(it.expose()).ok()).ok_or(MigrateError::NotAuthentic)
+    secret.and_then(|it| Key::from_secret(&it).ok()).ok_or(MigrateError::NotAuthentic)
 }
 
 /// Returns the record of the shares' generation, the operator key, and the numbers of the shares.

@@ -23,8 +23,9 @@ pub use self::error::IssuingError;
 pub use self::subject::Subject;
 use crate::{
     identity::{self, ISSUING_CA_UNIT, Identity, IdentityKind},
-    issue::{self, BACKDATED_SECS, CertificateRequest, IssueError, PrivateKeyPem, Validity},
+    issue::{self, BACKDATED_SECS, CertificateRequest, IssueError, Validity},
     name::{ClusterName, truncated},
+    private_key_pem::PrivateKeyPem,
 };
 
 /// The size limit of a certificate signing request, in bytes of PEM.

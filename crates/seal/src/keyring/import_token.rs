@@ -25,7 +25,7 @@ impl Keyring {
             self.domain_keys.get(&self.current).expect("checked when the keyring was created");
         let aad = labels::import_token_aad(self.domain, self.current, key_id);
         let mut encrypted = self.current.to_be_bytes().to_vec();
-        encrypted.extend_from_slice(&aead::encrypt(key, entropy, &aad, content.expose()));
+        encrypted.extend_from_slice(&aead::encrypt_secret(key, entropy, &aad, content));
         encrypted
     }
 

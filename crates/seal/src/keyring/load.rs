@@ -183,14 +183,14 @@ impl Keyring {
         let keys = record::DomainKeys { current: self.current, wraps, ..Default::default() };
         let mut records = vec![(RecordId::singleton(Kind::DomainKeys), keys.encode_to_vec())];
 
-        let mut seal = |id: RecordId, key: &[u8], number: u64| {
-            records.push((id, self.encrypt_secret(&id, key, number, entropy)));
+        let mut seal = |id: RecordId, key: &Key, number: u64| {
+            records.push((id, self.encrypt_key_record(&id, key, number, entropy)));
         };
         let secrets = &self.secrets;
-        seal(RecordId::singleton(Kind::IndexKey), secrets.index.expose(), 0);
-        seal(RecordId::singleton(Kind::AuditSigningKey), secrets.audit_signing.expose(), 0);
+        seal(RecordId::singleton(Kind::IndexKey), &secrets.index, 0);
+        seal(RecordId::singleton(Kind::AuditSigningKey), &secrets.audit_signing, 0);
         for (&number, key) in &secrets.audit {
-            seal(RecordId::numbered(Kind::AuditKey, number.into()), key.expose(), number.into());
+            seal(RecordId::numbered(Kind::AuditKey, number.into()), key, number.into());
         }
         records
     }
@@ -201,14 +201,20 @@ impl Keyring {
         let id = RecordId::singleton(Kind::AuditSigningKey);
         (
             SigningKey::from_seed(&seed).verifying_key(),
-            self.encrypt_secret(&id, seed.expose(), 0, entropy),
+            self.encrypt_key_record(&id, &seed, 0, entropy),
         )
     }
 
-    fn encrypt_secret(
+    /// Generates the entry key `number`, and returns the blob for its record.
+    pub fn generate_entry_key(&self, number: u64, entropy: &mut dyn Entropy) -> Vec<u8> {
+        let key = Key::generate(entropy);
+        self.encrypt_key_record(&RecordId::numbered(Kind::AuditKey, number), &key, number, entropy)
+    }
+
+    fn encrypt_key_record(
         &self,
         id: &RecordId,
-        key: &[u8],
+        key: &Key,
         number: u64,
         entropy: &mut dyn Entropy,
     ) -> Vec<u8> {
@@ -217,8 +223,8 @@ impl Keyring {
 }
 
 /// Encodes the plaintext of a record that holds a single key.
-pub(super) fn encode_secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
-    let mut message = record::SecretKey { key: key.to_vec(), number };
+pub(super) fn encode_secret_key(key: &Key, number: u64) -> Zeroizing<Vec<u8>> {
+    let mut message = record::SecretKey { key: key.expose().to_vec(), number };
     let plaintext = Zeroizing::new(message.encode_to_vec());
     message.key.zeroize();
     plaintext
@@ -241,7 +247,7 @@ pub(super) fn unwrap_domain_keys(
         let aad = labels::domain_key_aad(domain, wrap.epoch, epoch);
         let key = aead::decrypt(&wrap_key, &aad, &wrap.wrapped)
             .ok()
-            .and_then(|key| Key::from_slice(key.expose()).ok())
+            .and_then(|key| Key::from_secret(&key).ok())
             .ok_or(KeyringError::DomainKey { epoch: wrap.epoch })?;
         domain_keys.insert(wrap.epoch, key);
     }

@@ -199,6 +199,19 @@ impl Keyring {
         encrypt_blob(self.domain, self.current, key, id, plaintext, entropy)
     }
 
+    /// Like [`Keyring::encrypt_record`], for a plaintext in secret memory.
+    pub fn encrypt_secret_record(
+        &self,
+        id: &RecordId,
+        plaintext: &Secret,
+        entropy: &mut dyn Entropy,
+    ) -> Vec<u8> {
+        let key =
+            self.domain_keys.get(&self.current).expect("checked when the keyring was created");
+        let aad = record_aad(self.domain, id, ENCRYPTED_RECORD_FORMAT);
+        encode_blob(self.current, aead::encrypt_secret(key, entropy, &aad, plaintext))
+    }
+
     /// Decrypts the record `id`.
     ///
     /// # Errors
@@ -316,7 +329,7 @@ fn wrap_domain_key(
 ) -> record::DomainKeyWrap {
     let wrap_key = labels::domain_wrap_key(root, domain, epoch);
     let aad = labels::domain_key_aad(domain, number, epoch);
-    let wrapped = aead::encrypt(&wrap_key, entropy, &aad, key.expose());
+    let wrapped = aead::encrypt_secret(&wrap_key, entropy, &aad, key.as_secret());
     record::DomainKeyWrap { epoch: number, share_epoch: epoch.0, wrapped }
 }
 
@@ -333,7 +346,10 @@ fn encrypt_blob(
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
     let aad = record_aad(domain, id, ENCRYPTED_RECORD_FORMAT);
-    let ciphertext = aead::encrypt(key, entropy, &aad, plaintext);
+    encode_blob(epoch, aead::encrypt(key, entropy, &aad, plaintext))
+}
+
+fn encode_blob(epoch: u32, ciphertext: Vec<u8>) -> Vec<u8> {
     record::EncryptedRecord { format: ENCRYPTED_RECORD_FORMAT, epoch, ciphertext }.encode_to_vec()
 }
 

@@ -119,7 +119,7 @@ impl Keyring {
         if view.digest(&audit).is_some() {
             return Err(DomainKeyError::Stale);
         }
-        let plaintext = encode_secret_key(Key::generate(entropy).expose(), number.into());
+        let plaintext = encode_secret_key(&Key::generate(entropy), number.into());
         let encrypted = encrypt_blob(domain, epoch, &key, &audit, &plaintext, entropy);
         change.guards.insert(audit, None);
         change.writes.push(Write::put(audit, encrypted));

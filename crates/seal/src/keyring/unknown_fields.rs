@@ -41,7 +41,7 @@ pub fn keep_unknown_fields(
             let Some(unknown) = UnknownFields::find(schema, old.expose()) else { continue };
             if let Some(merged) = unknown.copy_into(keyring.decrypt_record(&record, blob)?.expose())
             {
-                *blob = keyring.encrypt_record(&record, Secret::from_vec(merged).expose(), entropy);
+                *blob = keyring.encrypt_secret_record(&record, &Secret::from_vec(merged), entropy);
             }
         }
     }

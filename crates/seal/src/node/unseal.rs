@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_crypto::secret::Key;
+use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
 
 use super::{CollectError, NodeSeal, SealEffect, SealState, Secrets, UnsealError};
@@ -83,7 +83,7 @@ impl NodeSeal {
     pub fn on_hsm_unwrapped(
         &mut self,
         number: EpochNumber,
-        y: &[u8],
+        y: &Secret,
     ) -> Result<Vec<SealEffect>, UnwrapError> {
         let Some(stored) = self.shares.get(&number).filter(|_| !self.operator_sealed) else {
             return Ok(Vec::new());

@@ -86,7 +86,7 @@ impl OperatorKey {
         let info = labels::root_wrap_info(domain, self.generation, epoch);
         let recovery = self.recovery(domain, record.recovery.kind());
         let root = recovery.open(&info, wrapped).map_err(|_| RecoveryError)?;
-        Key::from_slice(root.expose()).map_err(|_| RecoveryError)
+        Key::from_secret(&root).map_err(|_| RecoveryError)
     }
 
     /// All root keys in `record` that the operator key decrypts, oldest first.
@@ -205,7 +205,7 @@ impl OperatorKeyRecord {
         entropy: &mut dyn Entropy,
     ) -> Result<(), HpkeError> {
         let info = labels::root_wrap_info(domain, self.generation, epoch);
-        let wrapped = self.recovery.seal(&info, root.expose(), entropy)?;
+        let wrapped = self.recovery.seal(&info, root.as_secret(), entropy)?;
         self.root_wraps.insert(epoch, wrapped);
         Ok(())
     }
@@ -219,7 +219,7 @@ impl OperatorKeyRecord {
         entropy: &mut dyn Entropy,
     ) {
         let (key, aad) = (labels::identity_wrap_key(root, domain, epoch), self.generation.bytes());
-        let wrapped = aead::encrypt(&key, entropy, &aad, identity.seed().expose());
+        let wrapped = aead::encrypt_secret(&key, entropy, &aad, identity.seed().as_secret());
         self.identity_wraps.insert(epoch, wrapped);
     }
 
@@ -236,7 +236,7 @@ impl OperatorKeyRecord {
         let key = labels::identity_wrap_key(root, domain, epoch);
         let aad = record.generation.bytes();
         let seed = aead::decrypt(&key, &aad, record.identity_wraps.get(&epoch)?).ok()?;
-        IdentityKey::from_seed(Key::from_slice(seed.expose()).ok()?, &record.identity)
+        IdentityKey::from_seed(Key::from_secret(&seed).ok()?, &record.identity)
     }
 
     /// Drops the root key wraps and identity key wraps of all epochs except `epochs`.

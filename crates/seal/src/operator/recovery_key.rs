@@ -54,12 +54,12 @@ impl RecoveryPublicKey {
     pub(crate) fn seal(
         &self,
         info: &[u8],
-        plaintext: &[u8],
+        plaintext: &Secret,
         entropy: &mut dyn Entropy,
     ) -> Result<Vec<u8>, HpkeError> {
         match self {
-            Self::X25519(key) => hpke::hpke_seal(key, info, &[], plaintext, entropy),
-            Self::Hybrid(key) => key.seal(info, &[], plaintext, entropy),
+            Self::X25519(key) => hpke::hpke_seal_secret(key, info, &[], plaintext, entropy),
+            Self::Hybrid(key) => key.seal_secret(info, &[], plaintext, entropy),
         }
     }
 }

@@ -45,11 +45,11 @@ impl Delivery {
         entropy: &mut dyn Entropy,
     ) -> Result<Self, HpkeError> {
         let info = labels::delivery_info(domain, plan.dealing.number, to.raft_id);
-        let encrypted = hpke::hpke_seal(
+        let encrypted = hpke::hpke_seal_secret(
             &to.enrolment_key,
             &info,
             &plan.digest(domain),
-            root.expose(),
+            root.as_secret(),
             entropy,
         )?;
         Ok(Self { to: to.raft_id, encrypted })
@@ -92,7 +92,7 @@ pub fn decrypt_delivery(
     let info = labels::delivery_info(domain, plan.dealing.number, me);
     let opened = hpke::hpke_open(enrolment, &info, &plan.digest(domain), encrypted)
         .map_err(|_| DeliveryError::WrongRecipient)?;
-    match Key::from_slice(opened.expose()) {
+    match Key::from_secret(&opened) {
         Ok(root) if plan.dealing.is_root(domain, &root) => {
             Ok(plan.dealing.derive_holder_secrets(domain, &root, me)?)
         }

@@ -48,13 +48,13 @@ pub(crate) fn wrap(
         let share = pending.derive_share(domain, root, *raft_id);
         let share = share.expect("the shares were made from this root key, for these members");
         let key = labels::escrow_key(complete.key, domain, pending.number, *raft_id);
-        let inner = aead::encrypt(&key, entropy, &[], share.y.expose());
+        let inner = aead::encrypt_secret(&key, entropy, &[], share.y.as_secret());
         let info = labels::escrow_info(domain, pending.number, *raft_id);
         let wrapped = hpke::hpke_seal(enrolment_key, &info, &dealing, &inner, entropy)?;
         shares.push(EscrowedShare { raft_id: raft_id.0, wrapped });
     }
     let key = labels::complete_root_key(root, domain, pending.number, complete.number);
-    let complete_root = aead::encrypt(&key, entropy, &[], complete.key.expose());
+    let complete_root = aead::encrypt_secret(&key, entropy, &[], complete.key.as_secret());
     Ok(PendingWraps { dealing, complete_epoch: complete.number.0, complete_root, shares })
 }
 
@@ -69,7 +69,7 @@ pub fn unwrap_complete_root(
     let (pending, complete) = (epochs.pending.as_ref()?, &epochs.complete);
     let key = labels::complete_root_key(pending_root, domain, pending.number, complete.number);
     let root = aead::decrypt(&key, &[], &wraps.complete_root).ok()?;
-    Key::from_slice(root.expose()).ok().filter(|root| complete.is_root(domain, root))
+    Key::from_secret(&root).ok().filter(|root| complete.is_root(domain, root))
 }
 
 /// The escrowed share of `member` in the dealing `number`, for a request to that member.
@@ -104,7 +104,7 @@ pub fn open_offer(
     let inner = hpke::hpke_open(enrolment, &info, &offer.dealing, &offer.wrapped).ok()?;
     let key = labels::escrow_key(root, domain, dealing.number, me);
     let y = aead::decrypt(&key, &[], inner.expose()).ok()?;
-    let share = Share { x: dealing.holder(me)?.x, y: Key::from_slice(y.expose()).ok()? };
+    let share = Share { x: dealing.holder(me)?.x, y: Key::from_secret(&y).ok()? };
     dealing.check_share(domain, me, &share).ok()?;
     Some((dealing, share))
 }

@@ -96,7 +96,7 @@ impl WrappedShare {
     ) -> Result<Self, HpkeError> {
         let wrap = WrappingKey::Operator(operators.generation);
         let info = aad(domain, epoch, share.x, &wrap, name);
-        let wrapped = operators.recovery.seal(&info, share.y.expose(), entropy)?;
+        let wrapped = operators.recovery.seal(&info, share.y.as_secret(), entropy)?;
         Ok(Self { domain, epoch, x: share.x, wrap, wrapped })
     }
 
@@ -121,7 +121,7 @@ impl WrappedShare {
     ) -> Self {
         let wrap = WrappingKey::Kms(encrypted);
         let aad = aad(domain, epoch, share.x, &wrap, name);
-        let wrapped = aead::encrypt(data_key, entropy, &aad, share.y.expose());
+        let wrapped = aead::encrypt_secret(data_key, entropy, &aad, share.y.as_secret());
         Self { domain, epoch, x: share.x, wrap, wrapped }
     }
 
@@ -145,7 +145,8 @@ impl WrappedShare {
     ) -> Self {
         let wrap = WrappingKey::File(key.check());
         let aad = aad(domain, epoch, share.x, &wrap, name);
-        let wrapped = aead::encrypt(&key.wrap_key(domain, epoch), entropy, &aad, share.y.expose());
+        let wrapped =
+            aead::encrypt_secret(&key.wrap_key(domain, epoch), entropy, &aad, share.y.as_secret());
         Self { domain, epoch, x: share.x, wrap, wrapped }
     }
 
@@ -186,7 +187,7 @@ impl WrappedShare {
         let info = aad(self.domain, self.epoch, self.x, &self.wrap, name);
         let recovery = operator.recovery(self.domain, RecoveryKind::of_wrap(&self.wrapped));
         let y = recovery.open(&info, &self.wrapped).map_err(|_| UnwrapError::NotAuthentic)?;
-        self.verify_unwrapped(y.expose(), epoch, member)
+        self.verify_unwrapped(&y, epoch, member)
     }
 
     /// Verifies the unwrapped value `y` against `epoch`, and returns the share of `member`.
@@ -195,14 +196,14 @@ impl WrappedShare {
     /// [`UnwrapError`].
     pub fn verify_unwrapped(
         &self,
-        y: &[u8],
+        y: &Secret,
         epoch: &ShareEpoch,
         member: RaftId,
     ) -> Result<Share, UnwrapError> {
         if self.epoch != epoch.number {
             return Err(UnwrapError::OtherEpoch { found: self.epoch, wanted: epoch.number });
         }
-        let y = Key::from_slice(y).map_err(|_| UnwrapError::NotAuthentic)?;
+        let y = Key::from_secret(y).map_err(|_| UnwrapError::NotAuthentic)?;
         let share = Share { x: self.x, y };
         epoch.check_share(self.domain, member, &share)?;
         Ok(share)

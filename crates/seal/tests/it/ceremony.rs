@@ -1,7 +1,7 @@
 //! The path from init to an open node, and later dealings.
 
 use conclave_crypto::entropy::SeededEntropy;
-use conclave_crypto::secret::Key;
+use conclave_crypto::secret::{Key, Secret};
 use conclave_proto::seal;
 use conclave_seal::delivery::DeliveryError;
 use conclave_seal::keyring::KeyringError;
@@ -328,7 +328,8 @@ fn a_node_with_an_hsm_opens_by_itself_unless_an_operator_sealed_it() {
     changed.operator = init_domain(&input, entropy).unwrap().operator.encode();
     let changed = StoredShare::parse(&changed.encode_to_vec()).unwrap();
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [changed]);
-    let refused = node.on_hsm_unwrapped(plan.dealing.number, share.share.y.expose()).unwrap_err();
+    let refused =
+        node.on_hsm_unwrapped(plan.dealing.number, share.share.y.as_secret()).unwrap_err();
     assert_eq!(refused, UnwrapError::NotAuthentic);
 
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [read]);
@@ -340,8 +341,8 @@ fn a_node_with_an_hsm_opens_by_itself_unless_an_operator_sealed_it() {
     assert_eq!(refused, UnsealError::NeedsHsm);
     for round in 0..2 {
         let wrapped = node.next_share_to_unwrap().unwrap().wrapped().to_vec();
-        assert!(node.on_hsm_unwrapped(plan.dealing.number, &[7; 32]).is_err());
-        let y: Vec<u8> = wrapped.iter().map(|byte| !byte).collect();
+        assert!(node.on_hsm_unwrapped(plan.dealing.number, &Secret::copy_from(&[7; 32])).is_err());
+        let y = Secret::from_vec(wrapped.iter().map(|byte| !byte).collect());
         let effects = node.on_hsm_unwrapped(plan.dealing.number, &y).unwrap();
         assert!(
             matches!(effects.as_slice(), [SealEffect::Opened { .. }]),

@@ -38,7 +38,7 @@ impl HsmToken {
         share: &Share,
     ) -> Result<WrappedShare, HsmError> {
         let aad = WrappedShare::hsm_aad(self.domain, epoch, share.x, &self.name);
-        let plaintext = Secret::copy_from(share.y.expose());
+        let plaintext = share.y.as_secret().duplicate();
         let wrapped = self.hsm.wrap(self.label(epoch), aad, plaintext).await?;
         Ok(WrappedShare::from_hsm(self.domain, epoch, share.x, wrapped))
     }

@@ -44,7 +44,7 @@ pub(crate) async fn check_shares(
         }
         let unwrapped = hosted.auto_seals.unwrap_as_at_start(share).await;
         let unwrapped = unwrapped.map_err(|error| hsm_failed(error.to_string()))?;
-        let verified = share.verify_unwrapped(unwrapped.expose(), &plan.dealing, hosted.raft_id());
+        let verified = share.verify_unwrapped(&unwrapped, &plan.dealing, hosted.raft_id());
         verified.map_err(|error| hsm_failed(error.to_string()))?;
         result = ShareCheckResult::Unwrapped;
     }

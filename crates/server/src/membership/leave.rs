@@ -256,7 +256,7 @@ mod tests {
     fn only_a_client_of_this_cluster_is_forwarded() {
         let now = SystemTime::now();
         let ca = create_ca(&"example".parse().unwrap(), 10, now).unwrap();
-        let ca = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose()).unwrap();
+        let ca = CertificateAuthority::from_issued(&ca).unwrap();
         let client = forwarded(&ca.issue_client(&"alice".parse().unwrap(), 1, now).unwrap());
         let caller = decode_caller(client.clone(), "example").unwrap();
         assert_eq!(caller.principal, "alice");

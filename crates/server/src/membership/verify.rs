@@ -17,9 +17,8 @@ use conclave_proto::peer::{DescribeRequest, GetNodeInfoRequest, NodeDescription}
 use conclave_proto::record::Member;
 use conclave_proto::v1::InitMember;
 use conclave_seal::start_code::{Method, StartCodeError, encrypt_request};
-use conclave_seal::{SealKind, StartCode};
+use conclave_seal::{SealKind, SecretFree, StartCode};
 use conclave_transport::{CallError, call};
-use prost::Message;
 
 use crate::config::is_host_port;
 use crate::node::Node;
@@ -72,7 +71,7 @@ pub(crate) async fn verify_node(
     let described = call(KMS_TEST_TIMEOUT + CALL_TIMEOUT, described).await;
     let described = described.map_err(|error| unverified_call_failed(new, error))?;
     let description = reply_key.decrypt(&described.encrypted).map_err(refused)?;
-    let description = NodeDescription::decode(description.expose())
+    let description = NodeDescription::from_plaintext(&description)
         .map_err(|error| precondition(format!("{name} cannot be understood: {error}")))?;
     if description.enrolment_key != info.enrolment_key {
         return Err(precondition(format!("another machine answers in place of {name}")));

@@ -16,17 +16,14 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::unavailable;
 use conclave_audit::action::AuditAction;
-use conclave_crypto::{Key, SystemEntropy};
+use conclave_crypto::SystemEntropy;
 use conclave_proto::Feature;
-use conclave_proto::record::SecretKey;
 use conclave_proto::v1::SealedCause;
 use conclave_seal::membership::Placement;
 use conclave_seal::{SealEffect, SealState};
 use conclave_store::{BlobDigest, Kind, RecordId, View, Write};
-use prost::Message;
 use tokio::task::JoinHandle;
 use tracing::{error, warn};
-use zeroize::{Zeroize, Zeroizing};
 
 use crate::data_dir::error::DataDirError;
 use crate::execute::accounts::refresh_account_table;
@@ -199,11 +196,7 @@ async fn add_audit_key(hosted: &HostedDomain, number: u64) {
     let encrypted = hosted.with_keyring(|keyring| {
         keyring.map(|keyring| {
             let keys_guard = keyring.domain_keys_guard();
-            let key = Key::generate(&mut SystemEntropy);
-            let mut message = SecretKey { key: key.expose().to_vec(), number };
-            let plaintext = Zeroizing::new(message.encode_to_vec());
-            message.key.zeroize();
-            (keyring.encrypt_record(&id, &plaintext, &mut SystemEntropy), keys_guard)
+            (keyring.generate_entry_key(number, &mut SystemEntropy), keys_guard)
         })
     });
     let Some((encrypted, keys_guard)) = encrypted else { return };

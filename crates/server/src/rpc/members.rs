@@ -138,7 +138,7 @@ impl Members for MembersApi {
         // response.
         let (_, reply_key) = decrypted
             .ok()
-            .filter(|(content, _)| content.expose().is_empty())
+            .filter(|(content, _)| content.is_empty())
             .ok_or_else(|| invalid("the request was encrypted to another process, or changed"))?;
         let hosted = node.hosted();
         let seal_problem = if hosted.is_none() { find_seal_problem(&node).await } else { None };

@@ -185,7 +185,7 @@ async fn unwrap_share(
     if hosted.seal().shares_to_unwrap().all(|wanted| wanted.epoch != share.epoch) {
         return Ok(()); // An operator has sealed the node, or the share is obsolete by now.
     }
-    let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped?.expose());
+    let effects = hosted.seal().on_hsm_unwrapped(share.epoch, &unwrapped?);
     let effects = effects.map_err(|reason| AutoSealError::of(share, reason))?;
     let seal = share.wrap.kind().noun();
     info!(epoch = %share.epoch, "the {seal} has unwrapped this node's share");

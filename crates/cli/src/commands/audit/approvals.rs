@@ -74,7 +74,7 @@ mod tests {
     fn entry_approved_by(approver: &str) -> Entry {
         let now = SystemTime::now();
         let ca = create_ca(&"test".parse().unwrap(), 9, now).unwrap();
-        let issuer = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose()).unwrap();
+        let issuer = CertificateAuthority::from_issued(&ca).unwrap();
         let own = issuer.issue_client(&approver.parse().unwrap(), 1, now).unwrap();
         let [ca, cert, key] =
             [&ca.certificate_pem, &own.certificate_pem, own.key_pem.expose()].map(str::as_bytes);

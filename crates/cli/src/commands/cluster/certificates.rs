@@ -11,7 +11,6 @@ use conclave_input::time::DAY_SECS;
 use conclave_pki::{
     CertificateAuthority, CertificateRequest, DAYS_MAX, Identity, IdentityKind, MaterialError,
     PrincipalName, PrivateKeyPem, RegionName, create_ca, inspect, is_for_host, verify_certificate,
-    write_private,
 };
 use conclave_setup::{MONITOR, Node};
 
@@ -49,7 +48,7 @@ impl NewFile {
             Contents::Public(text) => {
                 files::write_output(Some(&self.path), text.as_bytes(), files::PUBLIC)
             }
-            Contents::Private(key) => Ok(write_private(&self.path, key.expose().as_bytes())?),
+            Contents::Private(key) => Ok(key.write_to(&self.path)?),
         }
     }
 }
@@ -124,8 +123,8 @@ impl<'a> CertificateFolder<'a> {
         }
         let now = SystemTime::now();
         let issued = create_ca(&workspace.description.cluster, CA_DAYS, now)?;
+        let ca = Some(CertificateAuthority::from_issued(&issued)?);
         let ca_pem = issued.certificate_pem;
-        let ca = Some(CertificateAuthority::load(&ca_pem, issued.key_pem.expose())?);
         let new_files = vec![
             NewFile::private(key, "the CA key: keep it offline", issued.key_pem),
             NewFile::public(cert, "the CA certificate, for every client", ca_pem.clone()),

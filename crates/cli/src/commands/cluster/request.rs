@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use conclave_pki::{NodeName, create_request, create_request_for, write_private};
+use conclave_pki::{NodeName, create_request, create_request_for};
 use serde_json::json;
 
 use super::machine::{Machine, MachineArgs};
@@ -30,7 +30,7 @@ pub(super) fn run(app: &App, RequestArgs { name, machine }: &RequestArgs) -> Res
 /// Creates a private key, unless the file exists. Returns a certificate request for the key.
 pub(super) fn provide_key(key: &Path) -> Result<String, CliError> {
     if key.symlink_metadata().is_err() {
-        write_private(key, create_request()?.key_pem.expose().as_bytes())?;
+        create_request()?.key_pem.write_to(key)?;
     }
     create_request_for(&files::read_pem_text(key)?).map_err(|_| {
         refuse(key, "no usable private key; if nothing uses the file, move the file away")

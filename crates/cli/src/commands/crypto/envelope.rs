@@ -132,7 +132,7 @@ async fn decrypt_data_key(
 
 fn take_data_key(plaintext: &mut Vec<u8>) -> Result<Key, CliError> {
     let secret = Secret::from_vec(std::mem::take(plaintext));
-    Key::from_slice(secret.expose())
+    Key::from_secret(&secret)
         .map_err(|_| EnvelopeError::Damaged("the data key does not have 32 bytes").into())
 }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use conclave_client::{Client, ClientConfig};
 use conclave_pki::{
     CertificateAuthority, Identity, IdentityKind, RegionName, TlsFiles, TlsMaterial, create_ca,
-    write_private, write_public,
+    write_public,
 };
 use conclave_proto::v1::StatusRequest;
 use tempfile::TempDir;
@@ -63,7 +63,7 @@ impl Sandbox {
         let (now, path) = (SystemTime::now(), |name: &str| dir.path().join(name));
         let ca = create_ca(caller.cluster(), CERTIFICATE_DAYS, now)?;
         write_public(&path("ca.pem"), ca.certificate_pem.as_bytes())?;
-        let issuer = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let issuer = CertificateAuthority::from_issued(&ca)?;
         let hosts = ["127.0.0.1".to_owned()];
         let node = issuer.issue_node(
             &NODE_NAME.parse()?,
@@ -75,7 +75,7 @@ impl Sandbox {
         let client = issuer.issue_client(&caller.name().parse()?, CERTIFICATE_DAYS, now)?;
         for (name, issued) in [("node", node), ("client", client)] {
             write_public(&path(&format!("{name}.pem")), issued.certificate_pem.as_bytes())?;
-            write_private(&path(&format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
+            issued.key_pem.write_to(&path(&format!("{name}.key")))?;
         }
         let ports = Ports::claim(2).map_err(CliError::Runtime)?;
         let [api, peer] = [0, 1].map(|at| format!("127.0.0.1:{}", ports.numbers[at]));

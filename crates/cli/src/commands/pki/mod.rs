@@ -13,8 +13,7 @@ use conclave_input::time::DAY_SECS;
 use conclave_pki::{
     BundleError, CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName,
     DAYS_MAX, InspectError, IssueError, PEM_ADVICE, PemContent, PrincipalName, PrivateKeyPem,
-    bundle_cas, count_unread_certificates, create_ca, create_request, inspect, write_private,
-    write_public,
+    bundle_cas, count_unread_certificates, create_ca, create_request, inspect, write_public,
 };
 use conclave_setup::DefaultLifetimes;
 use serde_json::{Value, json};
@@ -294,7 +293,7 @@ pub(super) fn write_pair(
     public: &Path,
     key: &Path,
 ) -> Result<(), CliError> {
-    write_private(key, key_pem.expose().as_bytes())?;
+    key_pem.write_to(key)?;
     write_public(public, public_pem.as_bytes()).inspect_err(|_| {
         // The key is useless without its certificate.
         let _ = std::fs::remove_file(key);

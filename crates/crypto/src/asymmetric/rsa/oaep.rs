@@ -86,6 +86,14 @@ impl EncryptingKey {
             .map_err(|_| EncryptError::Failed)?;
         Ok(ciphertext)
     }
+
+    /// Like [`Self::encrypt`], for a plaintext in secret memory.
+    ///
+    /// # Errors
+    /// See [`Self::encrypt`].
+    pub fn encrypt_secret(&self, oaep: Oaep, plaintext: &Secret) -> Result<Vec<u8>, EncryptError> {
+        self.encrypt(oaep, plaintext.expose())
+    }
 }
 
 impl fmt::Debug for EncryptingKey {

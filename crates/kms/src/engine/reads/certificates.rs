@@ -82,7 +82,10 @@ impl Reads<'_> {
         if !self.has(Feature::Certificates)? {
             return Ok(record::IssuingCa::default());
         }
-        Ok(self.read_uncached(ISSUING_CA)?.unwrap_or_default())
+        self.guard(ISSUING_CA);
+        let stored =
+            self.unguarded_decoded(ISSUING_CA, |it| record::IssuingCa::decode(it.expose()))?;
+        Ok(stored.unwrap_or_default())
     }
 
     /// Whether the share holders' terms let only marked principals approve.

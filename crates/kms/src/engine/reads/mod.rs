@@ -43,12 +43,12 @@ use std::sync::Arc;
 
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::record;
-use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainKeyError};
+use conclave_seal::{Keyring, SecretFree};
 use conclave_store::{
     ChildSet, CounterId, GuardDigest, Kind, LastUse, RecordId, TimeMs, TxnBody, View,
 };
-use prost::Message;
+use prost::DecodeError;
 
 pub(crate) use self::accounts::{ACCOUNT_INDEX, CallerAccount};
 pub(crate) use self::certificates::ISSUING_CA;
@@ -375,22 +375,24 @@ impl<'a> Reads<'a> {
     }
 
     /// Reads a record without the cache, for rarely needed kinds.
-    fn read_uncached<M: Message + Default>(
-        &mut self,
-        record: RecordId,
-    ) -> Result<Option<M>, DecideError> {
+    fn read_uncached<M: SecretFree>(&mut self, record: RecordId) -> Result<Option<M>, DecideError> {
         self.guard(record);
         self.unguarded_message(record)
     }
 
-    fn unguarded_message<M: Message + Default>(
+    fn unguarded_message<M: SecretFree>(&self, record: RecordId) -> Result<Option<M>, DecideError> {
+        self.unguarded_decoded(record, M::from_plaintext)
+    }
+
+    fn unguarded_decoded<M>(
         &self,
         record: RecordId,
+        decode: impl FnOnce(&Secret) -> Result<M, DecodeError>,
     ) -> Result<Option<M>, DecideError> {
         let Some(blob) = self.view.blob(&record)? else { return Ok(None) };
         let plaintext = self.keyring.decrypt_record(&record, &blob)?;
         let unusable = |source| DecideError::Record { record, source };
-        M::decode(plaintext.expose()).map(Some).map_err(|error| unusable(error.into()))
+        decode(&plaintext).map(Some).map_err(|error| unusable(error.into()))
     }
 
     fn read_cached(&mut self, record: RecordId) -> Result<Option<CachedRecord>, DecideError> {

@@ -5,6 +5,7 @@
 
 use conclave_proto::record;
 use conclave_store::{ChildSet, Kind, RecordId};
+use prost::Message;
 
 use super::{DOMAIN, Reads, split_page};
 use crate::engine::plan::DecideError;
@@ -161,7 +162,8 @@ impl Reads<'_> {
         self.guard_members(ChildSet::new(DOMAIN, Kind::Principal));
         for record in self.view.list(Kind::Principal, None, usize::MAX) {
             if self.unguarded_belongs_to(Account::First, &record)
-                && let Some(stored) = self.unguarded_message::<record::Principal>(record)?
+                && let Some(stored) =
+                    self.unguarded_decoded(record, |it| record::Principal::decode(it.expose()))?
                 && is_wanted(&stored.name)
             {
                 return Ok(Some(stored.name));

@@ -29,7 +29,7 @@ impl Device<'_> {
     /// The answer of `secret` to a challenge.
     pub(crate) fn mac(&self, secret: &StoreObject, challenge: [u8; 32]) -> Result<Key, Abort> {
         let answer = self.ask(secret, DeviceInput::Mac(challenge))?;
-        Key::from_slice(answer.expose())
+        Key::from_secret(&answer)
             .map_err(|_| self.failing(secret, "its answer does not have 32 bytes"))
     }
 

@@ -104,7 +104,7 @@ impl TxnBuilder<'_> {
             self.mark_new_material(id, key)?;
         }
         let record = key_record_id(id);
-        let blob = self.keyring.encrypt_record(&record, key.encode().expose(), self.entropy);
+        let blob = self.keyring.encrypt_secret_record(&record, &key.encode(), self.entropy);
         Ok(Write::put(record, blob))
     }
 

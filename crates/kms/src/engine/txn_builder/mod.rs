@@ -323,7 +323,7 @@ impl<'a> TxnBuilder<'a> {
 
     fn encrypt_other_than_key(&mut self, record: RecordId, plaintext: &Secret) -> Write {
         assert_ne!(record.kind(), Kind::Key, "only `put_key` marks new material");
-        Write::put(record, self.keyring.encrypt_record(&record, plaintext.expose(), self.entropy))
+        Write::put(record, self.keyring.encrypt_secret_record(&record, plaintext, self.entropy))
     }
 
     pub(crate) fn delete(&mut self, record: RecordId) {

@@ -77,7 +77,7 @@ impl Issuer {
             RecordError::Access(Box::new(problem.into()))
         };
         let session_key = Secret::from_vec(stored.session_key);
-        let session_key = Key::from_slice(session_key.expose()).map_err(|_| damaged())?;
+        let session_key = Key::from_secret(&session_key).map_err(|_| damaged())?;
         let mut keys = Vec::new();
         for record::IssuerKey { id, jwk } in stored.keys {
             keys.push(IssuerKey { id, jwk: serde_json::from_str(&jwk).map_err(|_| damaged())? });

@@ -91,7 +91,7 @@ impl SessionToken {
         entropy: &mut dyn Entropy,
     ) -> String {
         let plaintext = Secret::from_vec(content.encode_to_vec());
-        let ciphertext = aead::encrypt(&issuer.session_key, entropy, AAD, plaintext.expose());
+        let ciphertext = aead::encrypt_secret(&issuer.session_key, entropy, AAD, &plaintext);
         URL_SAFE_NO_PAD.encode([&[FORMAT][..], issuer_record.id(), &ciphertext].concat())
     }
 

@@ -2,6 +2,7 @@
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
+use conclave_seal::SecretFree;
 use prost::Message;
 
 use super::encoding::{RecordError, decode_key_id};
@@ -22,7 +23,7 @@ pub(crate) struct AliasRecord {
 
 impl AliasRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let stored = record::Alias::decode(plaintext.expose())?;
+        let stored = record::Alias::from_plaintext(plaintext)?;
         Ok(Self {
             key: decode_key_id(&stored.key_id)?,
             account: Account::from_stored(&stored.account)?,

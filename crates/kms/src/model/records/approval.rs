@@ -3,6 +3,7 @@
 use conclave_crypto::Secret;
 use conclave_proto::audit::{Approval, ApprovalStatement};
 use conclave_proto::record;
+use conclave_seal::SecretFree;
 use prost::Message;
 
 use super::encoding::RecordError;
@@ -39,7 +40,7 @@ impl ApprovalRecord {
             needs_second_person,
             steps,
             removals,
-        } = Message::decode(plaintext.expose())?;
+        } = SecretFree::from_plaintext(plaintext)?;
         let approval = approval.unwrap_or_default();
         let statement = Message::decode(approval.statement.as_slice())?;
         Ok(Self {

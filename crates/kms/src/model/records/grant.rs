@@ -2,6 +2,7 @@
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
+use conclave_seal::SecretFree;
 use prost::Message;
 
 use super::encoding::{RecordError, decode_key_id, stored_tags, tag_pairs};
@@ -32,7 +33,7 @@ pub(crate) struct GrantRecord {
 
 impl GrantRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let stored = record::Grant::decode(plaintext.expose())?;
+        let stored = record::Grant::from_plaintext(plaintext)?;
         let id = stored.id.as_slice().try_into().map_err(|_| RecordError::Id)?;
         let former_id =
             (!stored.former_id.is_empty()).then(|| stored.former_id.as_slice().try_into());

@@ -6,6 +6,7 @@ use conclave_audit::annotation::policy_digest;
 use conclave_crypto::Secret;
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::record;
+use conclave_seal::SecretFree;
 use prost::Message;
 
 use super::encoding::RecordError;
@@ -20,7 +21,7 @@ pub(crate) struct KeyPolicyRecord {
 
 impl KeyPolicyRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        Self::parse(record::KeyPolicy::decode(plaintext.expose())?.policy)
+        Self::parse(record::KeyPolicy::from_plaintext(plaintext)?.policy)
     }
 
     pub(crate) fn parse(text: String) -> Result<Self, RecordError> {

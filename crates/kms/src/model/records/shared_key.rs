@@ -1,6 +1,6 @@
 //! The conversion between the record of a key and the state that its copies share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
@@ -40,6 +40,11 @@ impl EditableKey {
     pub(crate) fn materials(&self) -> BTreeMap<MaterialId, &[u8]> {
         let held = self.all_versions().filter(|key| !key.material.is_empty());
         held.map(|key| (material_id(key), key.material.as_slice())).collect()
+    }
+
+    /// The ids of the stored material.
+    pub(crate) fn material_ids(&self) -> BTreeSet<MaterialId> {
+        self.all_versions().filter(|key| !key.material.is_empty()).map(material_id).collect()
     }
 
     /// Takes over the result of a merge. The material, its expiry and its description follow their

@@ -44,7 +44,7 @@ impl Offer {
             }
             match Material::parse(kind.spec, kind.usage, &version.material) {
                 Ok(given) if !kind.external && given.id(id) == parsed.id => {
-                    material.insert(parsed.id, Secret::copy_from(given.bytes()));
+                    material.insert(parsed.id, given.to_secret());
                 }
                 _ => return Err(malformed("key material")),
             }

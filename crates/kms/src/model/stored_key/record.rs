@@ -5,6 +5,7 @@ use std::fmt;
 use conclave_crypto::Secret;
 use conclave_proto::record::{self, StoredKeyDates, StoredKeyState, StoredKeyType};
 use conclave_proto::v1;
+use conclave_seal::SecretFree;
 use prost::Message;
 
 use super::attributes::Attributes;
@@ -40,7 +41,7 @@ pub(crate) struct StoredKeyRecord {
 
 impl StoredKeyRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let stored = record::StoredKey::decode(plaintext.expose())?;
+        let stored = record::StoredKey::from_plaintext(plaintext)?;
         let state = StoredKeyState::try_from(stored.state).ok();
         let state = state.filter(|state| *state != StoredKeyState::Unspecified);
         Ok(Self {

@@ -268,6 +268,6 @@ fn decrypt_oaep(
     // runs `compute` on another thread, and then runs the operation again.
     let decrypted = params.decrypted.get(current.id, compute)?;
     let plaintext = decrypted.as_ref().as_ref().ok_or(Refusal::InvalidCiphertext)?;
-    let plaintext = Secret::copy_from(plaintext.expose());
+    let plaintext = plaintext.duplicate();
     Ok(DecryptOutput { plaintext, key_arn: txn.key_arn(&key), algorithm, material_id: None })
 }

@@ -135,7 +135,7 @@ pub(crate) fn encrypt(
         let KeyPair::RsaDecrypt(pair) = txn.key_pair(&key, current)? else {
             return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
         };
-        let ciphertext = match pair.public().encrypt(oaep, plaintext.expose()) {
+        let ciphertext = match pair.public().encrypt_secret(oaep, plaintext) {
             Ok(ciphertext) => ciphertext,
             Err(EncryptError::TooLong { max, .. }) => {
                 return Err(Invalid::RsaPlaintext { algorithm, spec: key.spec.name(), max }.into());

@@ -108,7 +108,7 @@ impl DataKeyPairParams {
         action: Action,
     ) -> Result<GeneratedPair, Abort> {
         let material = self.pair.get(txn.entropy).map_err(DecideError::from)?;
-        let private = Secret::copy_from(material.bytes());
+        let private = material.to_secret();
         let public = material.pair().map(|pair| pair.spki()).unwrap_or_default();
         let encrypted = encrypt(txn, action, &self.encryption, &private)?;
         txn.check_dry_run(self.dry_run)?;

@@ -42,7 +42,5 @@ impl ReadOperation for GenerateRandom {
 }
 
 pub(crate) fn generate_secret(txn: &mut TxnBuilder<'_>, bytes: u32) -> Secret {
-    let mut random = Secret::zeroed(bytes as usize);
-    txn.entropy.fill(random.expose_mut());
-    random
+    Secret::generate(bytes as usize, txn.entropy)
 }

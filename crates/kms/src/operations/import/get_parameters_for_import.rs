@@ -1,8 +1,6 @@
 //! GetParametersForImport: returns a new wrapping key and an import token. The token holds the
 //! private key, so no record is written.
 
-use conclave_crypto::Secret;
-
 use super::checks::check_importable;
 use super::token::{IMPORT_TOKEN_LIFETIME_MS, ImportToken};
 use super::wrapping::Wrapping;
@@ -57,7 +55,7 @@ impl ReadOperation for GetParametersForImport {
         let token = ImportToken {
             wrapping: self.wrapping,
             expires_ms: txn.now_ms.saturating_add(IMPORT_TOKEN_LIFETIME_MS),
-            private_key: Secret::copy_from(material.bytes()),
+            private_key: material.to_secret(),
         };
         Ok(Response::GetParametersForImport(v1::GetParametersForImportResponse {
             key_id: arn,

@@ -221,11 +221,11 @@ impl RestoreKey {
             copies.add_former_ids(tombstone.copy_ids.into_iter().map(CopyId));
         }
         result.has_deleted_material = self.gains_deleted_material(own.as_deref(), &stored);
-        let held = stored.materials();
+        let held = stored.material_ids();
         result.has_withheld_material = !has_unfit_material
             && self.states().flat_map(KeyRecord::all_versions).any(|saved| {
                 let is_listed = stored.all_versions().any(|it| it.id == saved.id);
-                saved.material.is_some() && is_listed && !held.contains_key(&saved.id)
+                saved.material.is_some() && is_listed && !held.contains(&saved.id)
             });
         result.effect = match &own {
             None => RestoreEffect::Created,
@@ -272,12 +272,12 @@ impl RestoreKey {
         let held =
             own.into_iter().flat_map(KeyRecord::all_versions).filter(|it| it.material.is_some());
         let held: BTreeSet<_> = held.map(|version| version.id).collect();
-        let gained = merged.materials();
+        let gained = merged.material_ids();
         let mut versions = self.states().chain(own).flat_map(KeyRecord::all_versions);
         versions.any(|it| {
             it.material.is_none()
                 && !it.is_awaited
-                && gained.contains_key(&it.id)
+                && gained.contains(&it.id)
                 && !held.contains(&it.id)
         }) && !Bug::DeletedMaterialUnnamed.is_active()
     }

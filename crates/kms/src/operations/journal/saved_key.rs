@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::record::{self, JournalEntry, JournalRecord};
-use conclave_seal::Keyring;
+use conclave_seal::{Keyring, SecretFree};
 use conclave_store::{Kind, RecordId, RecordIdError};
-use prost::Message;
 
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
@@ -73,7 +72,7 @@ impl SavedKey {
     pub fn encrypt(&self, keyring: &Keyring, entropy: &mut dyn Entropy) -> JournalEntry {
         let encrypt = |(record, plaintext): &(RecordId, Secret)| JournalRecord {
             id: record.to_bytes().to_vec(),
-            blob: keyring.encrypt_record(record, plaintext.expose(), entropy),
+            blob: keyring.encrypt_secret_record(record, plaintext, entropy),
         };
         JournalEntry { records: self.plaintexts.iter().map(encrypt).collect() }
     }
@@ -117,7 +116,7 @@ impl SavedKey {
                 self.aliases.push(alias);
             }
             Kind::Account if record == self.key.account.parent() => {
-                self.account = Some(record::Account::decode(plaintext.expose())?);
+                self.account = Some(record::Account::from_plaintext(plaintext)?);
             }
             _ => return Err(RecordError::Misplaced),
         }

@@ -39,7 +39,7 @@ pub fn reencrypt_entry(
     }
     let saved = SavedStoredKey::decrypt(entry, from)?;
     let record = stored_key_record_id(saved.stored.id);
-    let blob = to.encrypt_record(&record, saved.plaintext.expose(), entropy);
+    let blob = to.encrypt_secret_record(&record, &saved.plaintext, entropy);
     Ok(JournalEntry { records: vec![JournalRecord { id: record.to_bytes().to_vec(), blob }] })
 }
 

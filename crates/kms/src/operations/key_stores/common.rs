@@ -86,7 +86,7 @@ pub(super) fn try_pin(
     earlier_ms: u64,
 ) -> Result<(Arc<Login>, bool), Abort> {
     let set_ms = txn.now_ms.max(earlier_ms + 1);
-    let login = Arc::new(Login { pin: Secret::copy_from(pin.expose()), set_ms });
+    let login = Arc::new(Login { pin: pin.duplicate(), set_ms });
     let trial = txn.answers().of_pin(name, txn.account(), &login)?;
     let node = txn.entry.node.clone();
     let name = name.to_string();

@@ -79,9 +79,7 @@ impl CreateStoredKey {
         let value = match &self.value.given {
             Some(given) => given,
             None => {
-                let mut key = Secret::zeroed(self.value.value_type.bits as usize / 8);
-                txn.entropy.fill(key.expose_mut());
-                generated = key;
+                generated = Secret::generate(self.value.value_type.bits as usize / 8, txn.entropy);
                 &generated
             }
         };
@@ -109,7 +107,7 @@ impl CreateStoredKey {
         };
         // The ciphertext is the only copy of the value.
         match decrypt_value(txn, parent, &stored)? {
-            Some(decrypted) if decrypted.ct_eq(value.expose()) => Ok(stored),
+            Some(decrypted) if decrypted.ct_eq_secret(value) => Ok(stored),
             _ => Err(DecideError::RoundTrip.into()),
         }
     }

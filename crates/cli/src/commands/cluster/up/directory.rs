@@ -18,9 +18,7 @@ use conclave_client::settings::variables;
 use conclave_input::time::DAY_SECS;
 use conclave_input::{Limit, read_text};
 use conclave_pki::domain::DomainId;
-use conclave_pki::{
-    CertificateAuthority, IssueError, PrincipalName, TlsFiles, create_ca, inspect, write_private,
-};
+use conclave_pki::{CertificateAuthority, IssueError, PrincipalName, TlsFiles, create_ca, inspect};
 use conclave_setup::up::{InitProgress, SAFE, administrator};
 
 use crate::commands::cluster::certificates::{CA_DAYS, NewFile};
@@ -199,7 +197,7 @@ impl Directory {
         if !self.certificate_path("ca").exists() && !key.exists() {
             let ca = create_ca(&self.workspace.description.cluster, CA_DAYS, SystemTime::now())?;
             NewFile::public(self.safe.join("ca.pem"), "", ca.certificate_pem).write()?;
-            write_private(&key, ca.key_pem.expose().as_bytes())?;
+            ca.key_pem.write_to(&key)?;
         }
         self.copy_ca_from_safe()
     }

@@ -100,7 +100,7 @@ mod tests {
         let now = SystemTime::now();
         let day = conclave_input::time::DAY;
         let ca = create_ca(&"example".parse().unwrap(), 100, now - 10 * day).unwrap();
-        let root = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose()).unwrap();
+        let root = CertificateAuthority::from_issued(&ca).unwrap();
         let hosts = ["n1.test".to_owned()];
         let issue = |time| {
             root.issue_node(&"n1".parse().unwrap(), None, &hosts, 2, time).unwrap().certificate_pem

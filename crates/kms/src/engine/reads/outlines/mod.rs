@@ -6,8 +6,8 @@ use std::sync::Arc;
 use conclave_crypto::{Secret, sha256};
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::record;
+use conclave_seal::SecretFree;
 use conclave_store::{ChildSet, Kind, RecordId};
-use prost::Message;
 
 use super::{
     ALIASES_MAX, Reads, RecordGuards, grant_set, key_policy_record_id, key_record_id, misplaced,
@@ -71,7 +71,7 @@ impl Reads<'_> {
         allowance: &mut Allowance,
     ) -> Result<String, DecideError> {
         let id = key_policy_record_id(key);
-        let stored = record::KeyPolicy::decode(self.decrypt(id, allowance)?.expose());
+        let stored = record::KeyPolicy::from_plaintext(&self.decrypt(id, allowance)?);
         Ok(stored.map_err(unusable(id))?.policy)
     }
 
