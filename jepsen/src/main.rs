@@ -4,6 +4,7 @@
 //! compare the [`history`] with the [`model`].
 
 #![expect(clippy::print_stdout, reason = "a command for people")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod cluster;
 mod fault;

@@ -1,5 +1,7 @@
 //! A file with the secret between the agent and its clients.
 
+#![expect(clippy::disallowed_methods, reason = "writes a new local credential to its file")]
+
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

@@ -5,6 +5,8 @@
 //! contain the host, the date and the operation. Presigned URLs, streamed bodies and SigV4a are
 //! refused.
 
+#![expect(clippy::disallowed_methods, reason = "derives signing keys from a secret access key")]
+
 use std::time::SystemTime;
 
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};

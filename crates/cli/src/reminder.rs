@@ -47,6 +47,8 @@ fn describe_due_renewal(tls: &TlsMaterial, now_ms: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
     use std::time::{Duration, UNIX_EPOCH};
 
     use conclave_input::time::DAY_MS;

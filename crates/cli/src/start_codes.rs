@@ -12,6 +12,8 @@
 //! 3. The resulting `StartKey` encrypts each request to the process, and authenticates the
 //!    response.
 
+#![expect(clippy::disallowed_methods, reason = "decodes replies that carry operator shares")]
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;

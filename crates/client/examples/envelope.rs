@@ -4,6 +4,7 @@
 //! `cargo run -- dev --exec 'cargo run --example envelope'`
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "the program shows its results")]
+#![expect(clippy::disallowed_methods, reason = "the program handles its own data key")]
 
 use std::process::ExitCode;
 

@@ -1,6 +1,7 @@
 //! The cost of each operation with an already parsed key.
 //! `cargo bench -p conclave-crypto --bench keys`
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
+#![expect(clippy::disallowed_methods, reason = "the benchmark uses raw keys")]
 
 use std::hint::black_box;
 

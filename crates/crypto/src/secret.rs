@@ -4,6 +4,11 @@
 //! leaves no copy behind, and the bytes never reach a core dump or swap. The types are not `Clone`
 //! or `PartialEq`, so copies are explicit and comparisons take constant time. `Debug` hides the
 //! bytes.
+//!
+//! Clippy forbids `expose` and `expose_mut` outside the files that give a reason; see
+//! `docs/reference/secret-files.md`. Other code passes secrets on as they are.
+
+#![expect(clippy::disallowed_methods, reason = "defines the containers of secrets")]
 
 use std::fmt;
 

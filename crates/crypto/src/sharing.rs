@@ -20,6 +20,8 @@
 //! vsss-rs frees the polynomial of the last byte without wiping, so one of the 32 bytes may stay in
 //! freed memory unless the allocator wipes.
 
+#![expect(clippy::disallowed_methods, reason = "splits keys into shares, and combines them")]
+
 use std::convert::Infallible;
 
 use rand_core::{TryCryptoRng, TryRng};

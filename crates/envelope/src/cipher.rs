@@ -1,5 +1,7 @@
 //! The keys of a message, and AES-256-GCM for its header and its frames.
 
+#![expect(clippy::disallowed_methods, reason = "derives a message's keys from its data key")]
+
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA512, Salt};
 use conclave_crypto::Key;

@@ -1,6 +1,8 @@
 //! Opens a session and logs in. A refused PIN is never tried twice, because three wrong attempts
 //! lock many tokens.
 
+#![expect(clippy::disallowed_methods, reason = "passes the PIN to the seal's token")]
+
 use std::sync::Arc;
 
 use conclave_crypto::Secret;

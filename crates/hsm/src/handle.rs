@@ -1,5 +1,7 @@
 //! The node's async handle to the HSM. Sends requests to the worker thread, and enforces timeouts.
 
+#![expect(clippy::disallowed_methods, reason = "passes a share to the seal's token")]
+
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};

@@ -119,6 +119,8 @@ fn validate(pin: &str) -> Result<Secret, PinError> {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

@@ -1,5 +1,7 @@
 //! Another KMS as the device: each secret is an HMAC key there, under a pinned ARN.
 
+#![expect(clippy::disallowed_methods, reason = "takes a remote MAC as a fingerprint")]
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The cost of deciding a request, without a cluster. Run `cargo bench -p conclave-kms`.
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "a benchmark may end")]
+#![expect(clippy::disallowed_methods, reason = "shares the helpers of the tests")]
 
 use std::hint::black_box;
 

@@ -1,6 +1,7 @@
 //! [`SecretBox`], a value in the arena.
 
 #![expect(unsafe_code, reason = "places a value in a slot of mapped memory")]
+#![expect(clippy::disallowed_methods, reason = "places a value in secret memory")]
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -3,6 +3,7 @@
 
 #![cfg(not(miri))]
 #![allow(clippy::unwrap_used, reason = "a test fails where this does")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 use std::fs;
 

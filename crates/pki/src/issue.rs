@@ -4,6 +4,8 @@
 //! as `spiffe://<cluster>`, to prevent issuing for the wrong cluster by mistake. Keys and serial
 //! numbers come from the operating system's randomness.
 
+#![expect(clippy::disallowed_methods, reason = "parses the private keys that it has generated")]
+
 use std::{fmt, net::IpAddr, time::SystemTime};
 
 use rcgen::{

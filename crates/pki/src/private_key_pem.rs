@@ -1,5 +1,7 @@
 //! The text of a private key.
 
+#![expect(clippy::disallowed_methods, reason = "writes a private key to its file")]
+
 use std::{fmt, path::Path};
 
 use rcgen::KeyPair;

@@ -1,5 +1,7 @@
 //! Calls to another domain, which seals a node or serves as a key store, and the domains that it needs.
 
+#![expect(clippy::disallowed_methods, reason = "sends the seal's data key to another cluster")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};

@@ -11,6 +11,8 @@
 //! conclave-approval-1:<base64url, unpadded, of conclave.seal.v1.SignedApproval>
 //! ```
 
+#![expect(clippy::disallowed_methods, reason = "encodes a join token's seed, and derives keys")]
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_crypto::entropy::{Entropy, SeededEntropy};

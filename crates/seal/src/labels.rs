@@ -77,6 +77,8 @@
 //! The input of the name HMAC begins with the bytes 0,0,0,16, unlike any label. So the HMAC and a
 //! derivation can safely share the index key.
 
+#![expect(clippy::disallowed_methods, reason = "derives the coefficients of a dealing")]
+
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::{hkdf, sharing};

@@ -4,6 +4,8 @@
 //! file may decode those. A message that is not listed here needs `Secret::expose`, and so a file
 //! that `docs/reference/secret-files.md` lists.
 
+#![expect(clippy::disallowed_methods, reason = "decodes the messages that hold no secret")]
+
 use conclave_crypto::Secret;
 use conclave_proto::{peer, record};
 use prost::{DecodeError, Message};

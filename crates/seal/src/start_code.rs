@@ -15,6 +15,8 @@
 //! The module also encrypts the messages to a verified process: the root key for a joining node
 //! (`encrypt_root_key`), and the operators' requests (`encrypt_request`).
 
+#![expect(clippy::disallowed_methods, reason = "encrypts root and reply keys to a process")]
+
 use std::fmt;
 use std::str::FromStr;
 

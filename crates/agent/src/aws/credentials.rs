@@ -4,6 +4,11 @@
 //! their requests anyway, so the agent verifies the signatures with a key from a private file. The
 //! cluster does not know this key.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "hands the agent's local access key to `conclave dev`"
+)]
+
 use std::path::{Path, PathBuf};
 
 use conclave_aws::AwsError;

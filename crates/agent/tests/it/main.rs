@@ -1,5 +1,6 @@
 //! The protocols over a domain in memory. `scripts/integrations` has the tests with real clients.
 #![allow(clippy::unwrap_used, reason = "tests")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod common;
 mod encryption;

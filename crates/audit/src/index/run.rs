@@ -14,6 +14,8 @@
 //! lookup reads one page for each term. The offsets need no protection: a wrong offset leads to
 //! bytes that do not decrypt.
 
+#![expect(clippy::disallowed_methods, reason = "parses decrypted parts of the audit index")]
+
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 

@@ -1,5 +1,7 @@
 //! The terms of an entry, and their keyed hashes.
 
+#![expect(clippy::disallowed_methods, reason = "keys the hash of search terms")]
+
 use std::hash::Hasher;
 
 use conclave_crypto::Key;

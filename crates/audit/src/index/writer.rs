@@ -1,5 +1,7 @@
 //! Makes new runs: from the entries of a block, or from the runs of the level below.
 
+#![expect(clippy::disallowed_methods, reason = "finds the terms of decrypted audit entries")]
+
 use std::sync::Arc;
 
 use conclave_proto::audit::ChainEntry;

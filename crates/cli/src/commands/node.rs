@@ -8,6 +8,8 @@
 //! shares. An approval names the node's *start code*, which identifies a single process and is read
 //! on the node's machine.
 
+#![expect(clippy::disallowed_methods, reason = "writes a join token")]
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

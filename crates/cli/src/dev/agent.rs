@@ -1,6 +1,8 @@
 //! The agent of `conclave dev`. The agent runs inside `dev`, and so cannot outlive `dev`, and can
 //! serve only the throw-away cluster.
 
+#![expect(clippy::disallowed_methods, reason = "exports the agent's local access key")]
+
 use std::fs::File;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};

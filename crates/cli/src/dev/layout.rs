@@ -1,5 +1,7 @@
 //! The directory of a development cluster: certificates, node configurations and client files.
 
+#![expect(clippy::disallowed_methods, reason = "writes the seal keys of a development cluster")]
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;

@@ -1,5 +1,7 @@
 //! One renewal: a new key, a certificate from the domain's issuing CA, and the change of the files.
 
+#![expect(clippy::disallowed_methods, reason = "checks a renewed certificate against its key")]
+
 use std::time::{Duration, Instant, SystemTime};
 
 use conclave_client::Client;

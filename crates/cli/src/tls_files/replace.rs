@@ -11,6 +11,8 @@
 //! last, so a renewer that locks the new key file finds a finished renewal. On Windows and NFS, the
 //! lock is on a separate file, `KEY.lock`.
 
+#![expect(clippy::disallowed_methods, reason = "writes a renewed TLS key")]
+
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};

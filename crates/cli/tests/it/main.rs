@@ -3,6 +3,7 @@
 //! `harness` starts clusters, and `common` starts a scripted node. The remaining folders group the
 //! tests by subject. To run a subject: `cargo test -p conclave-cli --test cluster -- seals::`.
 
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 #![allow(
     unreachable_pub,
     clippy::unwrap_used,

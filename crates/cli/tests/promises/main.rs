@@ -3,6 +3,7 @@
 //! These tests need neither root nor another program, so `scripts/test` runs them on any machine. The
 //! tests in `../it` have the further cases.
 
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 #![allow(
     unreachable_pub,
     clippy::unwrap_used,

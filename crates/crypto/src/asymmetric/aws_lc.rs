@@ -6,6 +6,7 @@
 //! returned object is owned by a type with a `Drop`. A failed call reports no details.
 
 #![expect(unsafe_code, reason = "calls C functions that aws-lc-rs does not wrap")]
+#![expect(clippy::disallowed_methods, reason = "passes private keys to aws-lc")]
 
 use std::mem::MaybeUninit;
 use std::ptr::{self, NonNull};

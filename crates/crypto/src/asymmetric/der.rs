@@ -4,6 +4,8 @@
 //! aws-lc parses the inner key. We also parse the outer layers for two reasons: aws-lc silently
 //! accepts trailing bytes, and an import must distinguish a wrong algorithm from malformed input.
 
+#![expect(clippy::disallowed_methods, reason = "encodes private keys in secret memory")]
+
 use crate::keys::KeyError;
 use crate::secret::Secret;
 

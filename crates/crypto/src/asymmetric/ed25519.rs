@@ -4,6 +4,8 @@
 //! string, so every message must carry its own domain separation. A pure signature never verifies
 //! as a prehashed signature, or vice versa.
 
+#![expect(clippy::disallowed_methods, reason = "passes the seed to Ed25519")]
+
 use std::fmt;
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, ParsedPublicKey};

@@ -9,6 +9,8 @@
 //! Base mode does not authenticate the sender. Add a [signature](crate::ed25519) where the sender
 //! matters.
 
+#![expect(clippy::disallowed_methods, reason = "passes keys and plaintexts to HPKE")]
+
 use std::fmt;
 
 use ::hpke::aead::{AeadTag, AesGcm256};

@@ -6,6 +6,8 @@
 //! µ is the 64-byte hash of the public key and the message that ML-DSA signs internally. A caller
 //! may compute µ and pass µ in place of the message (*external µ*).
 
+#![expect(clippy::disallowed_methods, reason = "passes the seed to ML-DSA")]
+
 use std::fmt;
 use std::sync::OnceLock;
 

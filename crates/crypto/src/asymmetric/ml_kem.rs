@@ -3,6 +3,8 @@
 //! A private key is a 64-byte seed (d ‖ z). Memory also holds the expanded key, but PKCS#8 holds
 //! only the seed (the seed form of RFC 9935). aws-lc supplies the randomness for encapsulation.
 
+#![expect(clippy::disallowed_methods, reason = "passes the seed to ML-KEM")]
+
 use std::fmt;
 
 use aws_lc_rs::kem::{self, Algorithm, AlgorithmId as KemId, ML_KEM_512, ML_KEM_768, ML_KEM_1024};

@@ -7,6 +7,8 @@
 //! Each test returns its output, or `None` after a failed step. `known_answers` in `mod.rs` pairs
 //! each test with the expected output. `.err()?` marks a step that must fail.
 
+#![expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
+
 use super::hex::hex;
 use crate::digest::{Hash, sha256};
 use crate::ec::Curve;

@@ -199,6 +199,7 @@ const PRK: [u8; 32] = hex("077709362c2e32df0ddc3f0dc47bba6390b6c73bb50f9c3122ec8
 const OKM: [u8; 42] =
     hex("3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf34007208d5b887185865");
 
+#[expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
 fn hkdf_case_1() -> Option<Vec<u8>> {
     let prk = hkdf::extract(&SALT, &[0x0b; 22]);
     let mut out = [0; OKM.len()];
@@ -216,6 +217,7 @@ const NONCE: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWX";
 const PLAINTEXT: &[u8] = b"XAES-256-GCM";
 const CIPHERTEXT: [u8; 28] = hex("ce546ef63c9cc60765923609b33a9a1974e96e52daf2fcf7075e2271");
 
+#[expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
 fn xaes_round_trip() -> Option<Vec<u8>> {
     let key = Key::from_slice(&[1; 32]).ok()?;
     let mut encrypted = aead::encrypt(&key, &mut FixedEntropy(NONCE), b"", PLAINTEXT);
@@ -270,6 +272,7 @@ const HPKE_CIPHERTEXT: [u8; 45] = hex(concat!(
     "1980a41de125a925cdad859d5b7a"
 ));
 
+#[expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
 fn hpke_round_trip() -> Option<Vec<u8>> {
     let key = HpkePrivateKey::from_bytes(&HPKE_PRIVATE).ok()?;
     let mut ephemeral = FixedEntropy(&HPKE_EPHEMERAL);
@@ -293,6 +296,7 @@ const X_WING_ENCAPSULATED: &[u8] = include_bytes!("vectors/x-wing.ct");
 const X_WING_SHARED: [u8; 32] =
     hex("d2df0522128f09dd8e2c92b1e905c793d8f57a54c3da25861f10bf4ca613e384");
 
+#[expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
 fn x_wing_round_trip() -> Option<Vec<u8>> {
     let key = XWingPrivateKey::from_seed(Key::from_slice(&X_WING_SEED).ok()?);
     let public = key.public();
@@ -312,6 +316,7 @@ const SHARED: [u8; 32] = hex("000102030405060708090a0b0c0d0e0f101112131415161718
 const SHARE_AT_2: [u8; 32] =
     hex("2247a89d6da8c77211d96d98b3b682f74421e34da6e38ca2c1240bd36366c9bc");
 
+#[expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
 fn deal_and_combine() -> Option<Vec<u8>> {
     let mut coefficients = Secret::zeroed(sharing::coefficients_len(3));
     for (coefficient, byte) in coefficients.expose_mut().iter_mut().zip(0_u8..) {
@@ -337,6 +342,7 @@ impl Entropy for FixedEntropy {
 }
 
 /// The messages are from OpenSSL.
+#[expect(clippy::disallowed_methods, reason = "compares results with published vectors")]
 fn foreign_ciphers() -> Option<Vec<u8>> {
     const MESSAGES: [(ForeignCipher, [u8; 31]); 3] = [
         (

@@ -4,6 +4,8 @@
 //! An encrypted message is nonce (24 bytes) ‖ ciphertext ‖ tag (16 bytes). The key id and the
 //! version belong to the enclosing format. Specification: <https://c2sp.org/XAES-256-GCM>.
 
+#![expect(clippy::disallowed_methods, reason = "passes keys and plaintexts to XAES-256-GCM")]
+
 use xaes_256_gcm::aead::{AeadInOut, KeyInit};
 use xaes_256_gcm::{Nonce, Tag, Xaes256Gcm};
 

@@ -34,6 +34,7 @@ pub fn sha256(parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
 }
 
 /// The SHA-256 hash of a secret. Whoever has the hash can test guesses of the secret.
+#[expect(clippy::disallowed_methods, reason = "passes a secret to SHA-256")]
 pub fn sha256_secret(secret: &Secret) -> [u8; DIGEST_LEN] {
     sha256(&[secret.expose()])
 }

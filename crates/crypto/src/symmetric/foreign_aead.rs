@@ -4,6 +4,8 @@
 //! A message is nonce (12 bytes) ‖ ciphertext ‖ tag (16 bytes). Specifications: NIST SP 800-38D,
 //! and RFC 8439.
 
+#![expect(clippy::disallowed_methods, reason = "decrypts Vault's ciphertexts in place")]
+
 use aws_lc_rs::aead::{
     AES_128_GCM, AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce,
     UnboundKey,

@@ -4,6 +4,8 @@
 //! For long inputs, GMAC takes far fewer instructions than SHA-256. Unlike HMAC, it needs a nonce:
 //! the tags of two inputs with the same key and nonce let their reader forge further tags.
 
+#![expect(clippy::disallowed_methods, reason = "passes the key to GMAC")]
+
 use subtle::ConstantTimeEq;
 use xaes_256_gcm::aead::{AeadInOut, KeyInit};
 use xaes_256_gcm::{Nonce, Xaes256Gcm};

@@ -3,6 +3,8 @@
 //! Callers choose the labels. The parts of `info` are concatenated without a separator, so a caller
 //! with several variable-length parts must include the lengths.
 
+#![expect(clippy::disallowed_methods, reason = "passes keys to and from HKDF")]
+
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 

@@ -3,6 +3,8 @@
 //! Conclave uses [`hmac_sha256`] internally, and [`MacKey`] for the HMAC keys of users. Always
 //! check a tag with the constant-time functions of this module, never with `==`.
 
+#![expect(clippy::disallowed_methods, reason = "passes the key to HMAC")]
+
 use std::fmt;
 
 use aws_lc_rs::hmac::{self, HMAC_SHA224, HMAC_SHA256, HMAC_SHA384, HMAC_SHA512};

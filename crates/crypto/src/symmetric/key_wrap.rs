@@ -1,5 +1,7 @@
 //! AES-256 key wrap with padding (RFC 5649, NIST SP 800-38F's KWP), by aws-lc-rs.
 
+#![expect(clippy::disallowed_methods, reason = "passes keys to and from AES key wrap")]
+
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 
 use crate::secret::{Key, Secret};

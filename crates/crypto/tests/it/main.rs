@@ -2,6 +2,7 @@
 //! mirror `src/`.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod asymmetric;
 mod entropy;

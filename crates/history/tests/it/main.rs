@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 #![allow(clippy::print_stdout, reason = "the output of a search")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod erasure;
 mod key_stores;

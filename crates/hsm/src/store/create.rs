@@ -1,5 +1,7 @@
 //! Creates the objects of a key store, offline. A node never calls this code.
 
+#![expect(clippy::disallowed_methods, reason = "imports a secret into a key store's token")]
+
 use conclave_crypto::{Entropy, Secret, SystemEntropy, spki};
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;

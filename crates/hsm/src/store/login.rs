@@ -1,5 +1,7 @@
 //! A single attempt to log in, which is never the last that the token allows.
 
+#![expect(clippy::disallowed_methods, reason = "passes the PIN to a key store's token")]
+
 use std::path::Path;
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! The public half of a pair, read from the token's public object.
 
+#![expect(clippy::disallowed_methods, reason = "verifies a token's trial signatures")]
+
 use conclave_crypto::ec::Curve;
 use conclave_crypto::rsa::{self, Padding, Scheme, Size};
 use conclave_crypto::{Hash, SigningInput, ecdsa, ed25519, spki};

@@ -1,5 +1,7 @@
 //! Finds the objects of a key store, proves their fingerprints, and uses them.
 
+#![expect(clippy::disallowed_methods, reason = "takes a token's MAC as a fingerprint")]
+
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 

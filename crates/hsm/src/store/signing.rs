@@ -1,5 +1,7 @@
 //! The mechanisms of `C_Sign`, and the forms of their inputs and outputs.
 
+#![expect(clippy::disallowed_methods, reason = "converts a token's ECDSA signature to DER")]
+
 use conclave_crypto::ecdsa_signature::raw_to_der;
 use conclave_crypto::rsa::{Padding, Scheme};
 use conclave_crypto::{Hash, Secret};

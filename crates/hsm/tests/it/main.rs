@@ -4,6 +4,7 @@
 //! environment, and PKCS#11 state is global to the process.
 
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod check;
 mod faults;

@@ -1,5 +1,7 @@
 //! Appends frames to a buffer.
 
+#![expect(clippy::disallowed_methods, reason = "sends PINs and answers between processes")]
+
 use std::borrow::Borrow;
 use std::os::unix::ffi::OsStrExt;
 

@@ -7,6 +7,8 @@
 //! message key  HMAC(material, "conclave/kms/hsm-message-key/v1" ‖ answer)
 //! ```
 
+#![expect(clippy::disallowed_methods, reason = "derives a key from a key store's answer")]
+
 use conclave_crypto::{Key, hmac_sha256, with_wiped_stack};
 
 /// The length of a salt, in bytes.

@@ -5,6 +5,8 @@
 //! ```
 //! A derived key is HKDF-SHA256 of the version's key, without a salt, and with the context as info.
 
+#![expect(clippy::disallowed_methods, reason = "decrypts with keys imported from Vault")]
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use conclave_crypto::foreign_aead::ForeignCipher;

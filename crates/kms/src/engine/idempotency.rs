@@ -12,6 +12,8 @@
 //! The record has only a few fields instead of the whole response, because the store limits the
 //! encrypted record to 256 bytes.
 
+#![expect(clippy::disallowed_methods, reason = "decodes results that may hold an access key")]
+
 use std::fmt;
 
 use conclave_crypto::{Entropy, sha256};

@@ -3,6 +3,8 @@
 //! A principal's record holds its access keys. Every request guards the caller's record, so a
 //! deleted access key stops working on all nodes at once.
 
+#![expect(clippy::disallowed_methods, reason = "encodes new secret access keys as text")]
+
 use std::fmt;
 
 use base64::Engine;

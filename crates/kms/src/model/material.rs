@@ -1,5 +1,7 @@
 //! Parsed key material for all key specs.
 
+#![expect(clippy::disallowed_methods, reason = "parses key material, and derives its id")]
+
 use std::sync::OnceLock;
 
 use conclave_crypto::ec::Curve;

@@ -3,6 +3,8 @@
 //! The calls have the ordinary actions, so every existing Deny covers them. The facts that AWS
 //! reports about its own caller become parameters of the audit entry, and so condition keys.
 
+#![expect(clippy::disallowed_methods, reason = "returns the plaintext to AWS KMS")]
+
 use conclave_audit::parameters::KEY_VERSION;
 use conclave_crypto::{Secret, sha256};
 

@@ -1,6 +1,7 @@
 //! Decisions about requests, over a store in memory.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod account_admin;
 mod annotations;

@@ -3,6 +3,8 @@
 //! Keys, policies and scheduled actions keep their ids and their bytes. The record ids of
 //! aliases, principals and grants depend on the domain's index key, and so are derived again.
 
+#![expect(clippy::disallowed_methods, reason = "converts decrypted records of format 1")]
+
 use std::collections::BTreeMap;
 
 use conclave_audit::action::AuditAction;

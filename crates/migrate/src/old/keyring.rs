@@ -1,6 +1,8 @@
 //! The key hierarchy of format 1: the operator shares give the operator key, which decrypts a root
 //! key, which unwraps the domain keys, which decrypt the records.
 
+#![expect(clippy::disallowed_methods, reason = "opens the keys of format 1")]
+
 use std::collections::BTreeMap;
 
 use conclave_audit::export::DecryptedEntry;

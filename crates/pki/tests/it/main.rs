@@ -1,6 +1,7 @@
 //! Certificates: issued, replaced, and used in handshakes.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod common;
 mod company_ca;

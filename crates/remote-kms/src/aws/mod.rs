@@ -53,6 +53,7 @@ impl AwsSession {
         [format!("access key {access_key_id}")].into_iter().chain(role).collect()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "sends the seal's data key to AWS KMS")]
     pub(crate) async fn encrypt(
         &self,
         key: &Key,

@@ -7,6 +7,8 @@
 //! A [packed] entry stores no salt. The salt is a MAC of the ciphertext's nonce, so only a holder of
 //! the entry key can compute the salt, as only such a holder can read a stored salt.
 
+#![expect(clippy::disallowed_methods, reason = "decodes decrypted audit entries")]
+
 use conclave_audit::{commitment, decode_entry, encode_entry, packed};
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::secret::Key;

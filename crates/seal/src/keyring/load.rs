@@ -9,6 +9,8 @@
 //! The keyring remembers the digests of its *source records* and a count of the writes of audit
 //! keys, so `reload_if_changed` detects changes in constant time.
 
+#![expect(clippy::disallowed_methods, reason = "stores and loads the keyring's keys")]
+
 use std::collections::BTreeMap;
 
 use conclave_crypto::aead;

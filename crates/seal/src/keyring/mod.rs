@@ -140,7 +140,7 @@ impl Keyring {
     }
 
     /// All keys with descriptions, for the test that searches a node's memory for keys.
-    #[doc(hidden)]
+    #[cfg(feature = "every-key")]
     pub fn every_key(&self) -> Vec<(&'static str, Key)> {
         let secrets = &self.secrets;
         let single = [

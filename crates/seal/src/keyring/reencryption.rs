@@ -10,6 +10,8 @@
 //! any node. Concurrent scans waste work but are safe, because every write is *guarded*: the write
 //! commits only if the record still has the blob that was read.
 
+#![expect(clippy::disallowed_methods, reason = "re-encrypts records under a new domain key")]
+
 use std::sync::Arc;
 
 use conclave_crypto::entropy::Entropy;

@@ -3,6 +3,8 @@
 //! The server calls [`keep_unknown_fields`] for every txn, between the decision and the proposal.
 //! So no other code has to think of unknown fields. [`UnknownFields`] has the rules.
 
+#![expect(clippy::disallowed_methods, reason = "copies newer fields between decrypted records")]
+
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::schema::Schema;
 use conclave_proto::unknown_fields::UnknownFields;

@@ -11,6 +11,8 @@
 //! number. The *identity key* is a derived Ed25519 key, with which *open* nodes (nodes that have
 //! the root key) prove that they belong to the domain.
 
+#![expect(clippy::disallowed_methods, reason = "derives the recovery key and a check value")]
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::aead;

@@ -9,6 +9,8 @@
 //! The digits are a prefix of the SHA-256 of all text before the last colon, and only detect typing
 //! errors. The coefficients are random, so shares from different calls of `deal` never combine.
 
+#![expect(clippy::disallowed_methods, reason = "encodes an operator share as text")]
+
 use std::fmt;
 
 use base64::Engine;

@@ -10,6 +10,8 @@
 //! share. The price: fewer shares than the threshold hide the key only computationally. An epoch number is dealt only once (see
 //! [`crate::dealing`]), so the number also identifies the root key.
 
+#![expect(clippy::disallowed_methods, reason = "publishes the root key's check value")]
+
 use conclave_crypto::ed25519::VerifyingKey;
 use conclave_crypto::secret::Key;
 use conclave_crypto::sharing::{self, Share, SharingError};

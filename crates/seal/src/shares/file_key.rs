@@ -2,6 +2,8 @@
 //!
 //! The file has one line of base64, so that a Kubernetes Secret or a systemd credential can hold it.
 
+#![expect(clippy::disallowed_methods, reason = "encodes the file seal's key and check value")]
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_crypto::entropy::Entropy;

@@ -10,6 +10,8 @@
 //! The missing members are fewer than the threshold, so the complete root key and all disks still do
 //! not reveal the pending one.
 
+#![expect(clippy::disallowed_methods, reason = "opens the two layers of an escrowed share")]
+
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey};

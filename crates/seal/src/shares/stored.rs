@@ -12,6 +12,8 @@
 //! The file is self-contained because a node takes no part in Raft before it opens, so the node's
 //! records may be older than the share.
 
+#![expect(clippy::disallowed_methods, reason = "wraps and unwraps the disk keys")]
+
 use conclave_crypto::hmac::hmac_sha256_verify;
 use conclave_crypto::secret::KEY_LEN;
 use conclave_crypto::{Entropy, Key, Share, aead, hmac_sha256, sha256};

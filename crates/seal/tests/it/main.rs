@@ -1,6 +1,7 @@
 //! Tests of the public API: scripted ceremonies, golden bytes, and joining under crashes.
 #![allow(missing_docs, reason = "tests are named after what they prove")]
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
 
 mod admission;
 mod ceremony;

@@ -3,6 +3,8 @@
 //! The index names the blocks that may contain a match. Every entry of a listing comes from the
 //! verified log. A further account gets its [`AccountView`] of each entry.
 
+#![expect(clippy::disallowed_methods, reason = "filters decrypted audit entries by account")]
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

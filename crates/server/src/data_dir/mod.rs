@@ -91,6 +91,7 @@ impl DataDir {
     }
 
     /// Stores the enrolment key of a node that is no member yet.
+    #[expect(clippy::disallowed_methods, reason = "stores the node's enrolment key")]
     pub(crate) fn put_enrolment_key(&self, key: &HpkePrivateKey) -> Result<(), DataDirError> {
         let mut file = Enrolment { format: FORMAT, private_key: key.to_secret().expose().to_vec() };
         let bytes = Zeroizing::new(file.encode_to_vec());

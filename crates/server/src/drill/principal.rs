@@ -1,6 +1,8 @@
 //! Names the principal of a drill. The record of drills is in clear on the disk, so the record has
 //! only the id of the principal's encrypted record. That record outlives a deletion.
 
+#![expect(clippy::disallowed_methods, reason = "reads a name from a record with access keys")]
+
 use conclave_api::error::{RequestError, unavailable};
 use conclave_store::{Kind, RecordId, public};
 use prost::Message;

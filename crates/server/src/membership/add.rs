@@ -16,6 +16,8 @@
 //!
 //! The *enrolment key* of a node is stored in its data directory, and so identifies a disk.
 
+#![expect(clippy::disallowed_methods, reason = "sends the root key to a new member")]
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -8,6 +8,8 @@
 //! So the operators hold their shares before any data depends on the shares. An interruption before
 //! the transaction creates no domain, and the next init starts with empty nodes.
 
+#![expect(clippy::disallowed_methods, reason = "hands out the first root key and shares")]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

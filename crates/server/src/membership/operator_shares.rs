@@ -11,6 +11,8 @@
 //!
 //! If the request names a stolen node, the commit removes the node too (see `theft`).
 
+#![expect(clippy::disallowed_methods, reason = "returns new operator shares")]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -15,6 +15,8 @@
 //! that is newer than the source. The node serves no request before this txn, nor before it has added
 //! the keys from the journal (`backup::journal::restore`).
 
+#![expect(clippy::disallowed_methods, reason = "parses operator shares for a recovery")]
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
 //! The `Cluster` service: the operators' entry point to init, unsealing and membership changes.
 
+#![expect(clippy::disallowed_methods, reason = "decodes requests encrypted to this process")]
+
 use std::sync::Arc;
 use std::time::Instant;
 

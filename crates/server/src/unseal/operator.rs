@@ -8,6 +8,8 @@
 //! Operators encrypt their shares to the *start key*, which exists only in the memory of this
 //! process. So a thief of the node's TLS key cannot read the shares.
 
+#![expect(clippy::disallowed_methods, reason = "parses submitted operator shares")]
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

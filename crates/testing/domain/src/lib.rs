@@ -1,6 +1,8 @@
 //! A domain in memory, for tests of protocols without a cluster. The operations, policies, guards
 //! and audit entries are real; Raft and the disk are left out.
 
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 

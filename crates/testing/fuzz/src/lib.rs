@@ -9,6 +9,8 @@
 //!
 //! Not covered: protocols that span several calls, and database files (sled).
 
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
 use std::path::PathBuf;
 
 use peak_alloc::PeakAlloc;

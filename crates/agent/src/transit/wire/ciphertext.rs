@@ -8,6 +8,8 @@
 //! The header of Encrypt repeats the version N. So Vault's random bytes pass for one of the other
 //! kinds with a probability of about 2^-64.
 
+#![expect(clippy::disallowed_methods, reason = "returns a decrypted Transit message")]
+
 use conclave_crypto::{Entropy, Key, aead};
 use conclave_kms::ciphertext::{Envelope, SALT_LEN};
 

@@ -62,6 +62,8 @@ impl ApprovalVerifier {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
     use std::time::SystemTime;
 
     use conclave_kms::access::approval_message;

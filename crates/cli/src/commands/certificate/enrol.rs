@@ -8,6 +8,8 @@
 //! A principal can enrol again into its own directory. The new files get the owner and the mode of
 //! the old ones, so a running agent reloads them even if root has enrolled.
 
+#![expect(clippy::disallowed_methods, reason = "saves a new TLS key with its request")]
+
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

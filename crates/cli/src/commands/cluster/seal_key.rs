@@ -1,5 +1,7 @@
 //! Generates the key of the seal `file` on a node's machine, which the key never leaves.
 
+#![expect(clippy::disallowed_methods, reason = "writes a new file seal key")]
+
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::path::Path;

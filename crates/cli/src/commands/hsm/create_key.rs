@@ -162,6 +162,8 @@ fn show(
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
     use base64::engine::general_purpose::STANDARD;
 
     use super::*;

@@ -199,6 +199,7 @@ fn resolve(path: &Path) -> Result<PathBuf, CliError> {
 }
 
 /// Adds each complete file to `written`.
+#[expect(clippy::disallowed_methods, reason = "writes the new operator shares")]
 async fn store(
     app: &App,
     args: &MigrateArgs,

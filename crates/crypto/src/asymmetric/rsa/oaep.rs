@@ -1,5 +1,7 @@
 //! RSAES-OAEP with an empty label. OAEP and MGF1 use the same hash function.
 
+#![expect(clippy::disallowed_methods, reason = "passes plaintexts to and from RSA-OAEP")]
+
 use std::fmt;
 
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};

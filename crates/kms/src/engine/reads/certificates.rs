@@ -1,6 +1,8 @@
 //! Reads of the records about certificates. An older node stops at a guard on these records, so a
 //! caller checks the feature level first, or has found such a record.
 
+#![expect(clippy::disallowed_methods, reason = "decodes the record with the issuing CA's key")]
+
 use std::sync::Arc;
 
 use conclave_pki::lineage::Lineage;

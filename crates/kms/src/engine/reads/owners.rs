@@ -3,6 +3,8 @@
 //! The ids of these records tell nothing about their account, so a further account's records are
 //! children of its record. Those of the first account have no parent, or the domain.
 
+#![expect(clippy::disallowed_methods, reason = "reads names from records with access keys")]
+
 use conclave_proto::record;
 use conclave_store::{ChildSet, Kind, RecordId};
 use prost::Message;

@@ -1,5 +1,7 @@
 //! The way from a key to its store's device, and the writes of key stores.
 
+#![expect(clippy::disallowed_methods, reason = "returns a key store's signature")]
+
 use std::sync::Arc;
 
 use conclave_crypto::{Key, Secret};

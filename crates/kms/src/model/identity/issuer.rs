@@ -1,5 +1,7 @@
 //! The record of an issuer.
 
+#![expect(clippy::disallowed_methods, reason = "stores and loads an issuer's session key")]
+
 use conclave_crypto::{Key, Secret};
 use conclave_proto::{record, v1};
 use prost::Message;

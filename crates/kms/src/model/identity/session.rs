@@ -1,6 +1,8 @@
 //! Temporary credentials. The *session token* is base64url of a format byte, the id of the issuer's
 //! record, and a `record.v1.Session` that is encrypted under the issuer's session key.
 
+#![expect(clippy::disallowed_methods, reason = "decodes a session with its secret access key")]
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_audit::subject::{SESSION_NAME, assumed_role_arn, session_role, subject_name};

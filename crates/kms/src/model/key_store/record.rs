@@ -1,5 +1,7 @@
 //! The replicated record of a key store.
 
+#![expect(clippy::disallowed_methods, reason = "stores and loads a key store's PIN")]
+
 use std::sync::Arc;
 
 use conclave_crypto::Secret;

@@ -1,5 +1,7 @@
 //! The form in which an operation edits a key.
 
+#![expect(clippy::disallowed_methods, reason = "decodes a key's record with its material")]
+
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 

@@ -96,6 +96,8 @@ impl GrantRecord {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
     use super::*;
 
     /// Pins the stored format with all fields set, and the input for the id of a named grant.

@@ -6,6 +6,8 @@
 //!
 //! Decoding moves key material into zeroizing types and wipes the intermediate protobuf message.
 
+#![expect(clippy::disallowed_methods, reason = "copies key material into a key's record")]
+
 use conclave_crypto::Secret;
 use conclave_proto::record;
 

@@ -1,5 +1,7 @@
 //! The record of a principal: a client, identified by the name in its certificate.
 
+#![expect(clippy::disallowed_methods, reason = "stores and loads access keys and TOTP secrets")]
+
 use conclave_crypto::Secret;
 use conclave_proto::{record, v1};
 use prost::Message;

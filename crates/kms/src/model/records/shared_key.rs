@@ -1,5 +1,7 @@
 //! The conversion between the record of a key and the state that its copies share.
 
+#![expect(clippy::disallowed_methods, reason = "stores key material from a linked domain")]
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::Secret;

@@ -1,5 +1,7 @@
 //! Which material of a key is new, and which waits for the key journal.
 
+#![expect(clippy::disallowed_methods, reason = "stores newly generated key material")]
+
 use std::collections::BTreeSet;
 
 use conclave_proto::record;

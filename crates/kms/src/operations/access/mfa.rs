@@ -3,6 +3,8 @@
 //! A correct code opens a *session* for the certificate of the request. Policies read the age of
 //! the session as `conclave:MfaAge`.
 
+#![expect(clippy::disallowed_methods, reason = "parses a one-time code")]
+
 use conclave_crypto::{Secret, sha256, totp};
 use conclave_proto::record;
 use zeroize::Zeroizing;

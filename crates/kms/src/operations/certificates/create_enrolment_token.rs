@@ -7,6 +7,8 @@
 //! A token does not fit into an idempotency record. Instead, its key and its serial derive from the
 //! CA's key, the request and the creator's certificate, so a retry makes the same token again.
 
+#![expect(clippy::disallowed_methods, reason = "returns the key of an enrolment token")]
+
 use conclave_audit::parameters::LIFETIME_SECONDS;
 use conclave_crypto::Key;
 use conclave_proto::record;

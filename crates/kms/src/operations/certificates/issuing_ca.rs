@@ -3,6 +3,8 @@
 //! The domain generates a *pending* key, the offline root certifies that key, and k operators make
 //! it the active key. No response and no audit entry contains a key.
 
+#![expect(clippy::disallowed_methods, reason = "stores the key of a new issuing CA")]
+
 use conclave_audit::parameters::{MARKED, TWO_PERSON_ENROLMENT};
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
 use conclave_proto::CaState;

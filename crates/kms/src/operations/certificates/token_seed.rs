@@ -1,5 +1,7 @@
 //! Makes an enrolment token from a *seed*, so that the same token can be made again.
 
+#![expect(clippy::disallowed_methods, reason = "derives an enrolment token's key and serial")]
+
 use conclave_crypto::{Key, hkdf, sha256};
 use conclave_input::time::DAY_SECS;
 use conclave_pki::issuing::{Issued, IssuingKey, Terms};

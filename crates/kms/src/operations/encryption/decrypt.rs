@@ -1,5 +1,7 @@
 //! Decrypt: decrypts a ciphertext of a symmetric or RSA key.
 
+#![expect(clippy::disallowed_methods, reason = "returns the plaintext")]
+
 use std::sync::Arc;
 
 use conclave_audit::parameters::KEY_VERSION;

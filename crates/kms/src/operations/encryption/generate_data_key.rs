@@ -1,5 +1,7 @@
 //! GenerateDataKey: returns a random key, in plaintext and encrypted.
 
+#![expect(clippy::disallowed_methods, reason = "returns the data key")]
+
 use conclave_crypto::Secret;
 
 use super::encrypt::{EncryptOutput, EncryptParams, encrypt};

@@ -1,5 +1,7 @@
 //! GenerateDataKeyPair: returns a new key pair, with the private key in plaintext and encrypted.
 
+#![expect(clippy::disallowed_methods, reason = "returns the private key of a data key pair")]
+
 use conclave_crypto::Secret;
 
 use super::encrypt::{EncryptOutput, EncryptParams, encrypt};

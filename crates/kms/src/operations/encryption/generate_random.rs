@@ -1,5 +1,7 @@
 //! GenerateRandom: returns random bytes.
 
+#![expect(clippy::disallowed_methods, reason = "returns the random bytes")]
+
 use conclave_crypto::Secret;
 
 use crate::operations::prelude::*;

@@ -8,6 +8,8 @@
 //! material current. Imported material never crosses a link: a replica learns only the id, and
 //! accepts only material with a known id.
 
+#![expect(clippy::disallowed_methods, reason = "stores imported key material")]
+
 use std::sync::Arc;
 
 use conclave_crypto::sha256;

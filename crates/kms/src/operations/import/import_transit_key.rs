@@ -4,6 +4,8 @@
 //! gets a generated version, so new data never depends on material that Vault has known. From then
 //! on, the key is an ordinary generated key.
 
+#![expect(clippy::disallowed_methods, reason = "pads key material imported from Vault")]
+
 use std::collections::BTreeMap;
 
 use conclave_crypto::secret::KEY_LEN;

@@ -9,6 +9,8 @@
 //! ```
 //! Integers are big-endian. The keyring's encryption binds the token to a single key.
 
+#![expect(clippy::disallowed_methods, reason = "encodes and uses an import token's private key")]
+
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::DecryptingKey;
 use conclave_input::time::DAY_MS;

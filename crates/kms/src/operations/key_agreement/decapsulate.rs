@@ -1,5 +1,7 @@
 //! Decapsulate: recovers the shared secret from an ML-KEM ciphertext.
 
+#![expect(clippy::disallowed_methods, reason = "returns the shared secret")]
+
 use super::encapsulate::check_encapsulation_algorithm;
 use crate::model::algorithm::EncapsulationAlgorithm;
 use crate::operations::prelude::*;

@@ -1,5 +1,7 @@
 //! DeriveSharedSecret: runs ECDH with the peer's public key.
 
+#![expect(clippy::disallowed_methods, reason = "returns the shared secret")]
+
 use conclave_crypto::ecdh;
 
 use crate::model::algorithm::KeyAgreementAlgorithm;

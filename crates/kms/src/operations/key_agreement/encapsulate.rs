@@ -1,5 +1,7 @@
 //! Encapsulate: generates a shared secret and the ML-KEM ciphertext.
 
+#![expect(clippy::disallowed_methods, reason = "returns the shared secret")]
+
 use crate::model::algorithm::EncapsulationAlgorithm;
 use crate::operations::prelude::*;
 

@@ -1,5 +1,7 @@
 //! What a copy does with the news of another copy, from a request or from an answer.
 
+#![expect(clippy::disallowed_methods, reason = "sends key material to a linked domain")]
+
 use std::collections::BTreeSet;
 
 use conclave_audit::parameters::{MATERIAL_SENT, MATERIAL_STORED};

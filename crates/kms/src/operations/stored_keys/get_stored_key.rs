@@ -1,5 +1,7 @@
 //! GetStoredKey: the only operation that returns the value of a stored key.
 
+#![expect(clippy::disallowed_methods, reason = "returns the value of a stored key")]
+
 use conclave_audit::parameters::KEY_VERSION;
 
 use super::common::{NamedStoredKey, find_parent};

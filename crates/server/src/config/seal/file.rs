@@ -96,6 +96,8 @@ impl fmt::Display for KeySource {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
     use std::fs;
     use std::os::unix::fs::{PermissionsExt, symlink};
 

@@ -7,6 +7,8 @@
 //! A restore or a promotion may have lost the record of the node's certificate. Unless the recovery has
 //! recorded it again, the node renews an earlier certificate that the domain knows.
 
+#![expect(clippy::disallowed_methods, reason = "saves the node's renewed TLS key")]
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -3,6 +3,8 @@
 //! Nobody can create an access key for another principal. Otherwise a single operator could act in
 //! every principal's name, without the CA. Nor can a stolen access key create its own successor.
 
+#![expect(clippy::disallowed_methods, reason = "returns a new secret access key")]
+
 use zeroize::Zeroizing;
 
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKey, AccessKeyId};

@@ -1,5 +1,7 @@
 //! One domain of the model: a store, a keyring, and the calls that a server would make.
 
+#![expect(clippy::disallowed_methods, reason = "tests look at secrets")]
+
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! Carries out the steps of a plan in Kubernetes.
 
+#![expect(clippy::disallowed_methods, reason = "puts TLS and seal keys into Kubernetes secrets")]
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
