@@ -1,6 +1,7 @@
 //! The messages between the PKCS#11 library and `conclave agent`.
 //!
-//! A connection carries one [`Request`] and one [`Response`]. A message is a version byte, the
+//! A connection carries a [`Request`] and its [`Response`] at a time. The agent may close it after any
+//! response, and before 0.6 always does. A message is a version byte, the
 //! length of the body, and the body. Numbers have 32 bits and are big-endian; byte strings and lists
 //! begin with their length. The first number of a body selects the variant, and the fields follow in
 //! the order of their declaration.

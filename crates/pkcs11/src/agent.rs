@@ -1,5 +1,4 @@
-//! The calls to the agent. Each call has its own connection, so neither a `fork` nor a restart of
-//! the agent leaves a broken one behind.
+//! The calls to the agent.
 
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
@@ -9,6 +8,8 @@ use conclave_pkcs11_wire::{HEADER_BYTES, Request, Response, Slot};
 use cryptoki_sys::{CK_RV, CKR_DEVICE_ERROR};
 use socket2::{Domain, SockAddr, Socket, Type};
 use zeroize::Zeroizing;
+
+use crate::idle_connections::IdleConnection;
 
 /// Outlasts the agent's default timeout, within which it waits for an election and tries other nodes.
 const PERFORM_TIMEOUT: Duration = Duration::from_secs(35);
@@ -29,31 +30,41 @@ pub(crate) fn describe(socket: &Path, timeout: Duration) -> Option<Vec<Slot>> {
     }
 }
 
-/// Never repeats the request, because the cluster may already have performed it.
-pub(crate) fn perform(socket: &Path, request: &Request) -> Result<Zeroizing<Vec<u8>>, CK_RV> {
-    match exchange(socket, request, PERFORM_TIMEOUT) {
-        Ok(Response::Output(bytes)) => Ok(bytes),
-        Ok(Response::Failure(code)) => Err(code),
-        Ok(Response::Keys(_) | Response::Slots(_)) | Err(_) => Err(CKR_DEVICE_ERROR),
+/// Uses the `idle` connection if it still works, and leaves a connection for the next request there.
+///
+/// The agent closes a connection when it is old, or when the agent stops. So if an idle connection
+/// ends without a response, a new one repeats the request. Only after a crash of the agent can the
+/// cluster already have performed it, and the audit log then has both uses.
+pub(crate) fn perform(
+    path: &Path,
+    idle: &mut Option<IdleConnection>,
+    request: &Request,
+) -> Result<Zeroizing<Vec<u8>>, CK_RV> {
+    let deadline = Instant::now() + PERFORM_TIMEOUT;
+    let message = request.encode();
+    let call = |connection: Connection| Ok((connection.exchange(&message)?, connection));
+    let connect_and_call = || Connection::open(path, deadline).and_then(call);
+    let result = match idle.take().and_then(IdleConnection::into_socket) {
+        Some(socket) => call(Connection { socket, deadline })
+            .or_else(|error| if is_closed(&error) { connect_and_call() } else { Err(error) }),
+        None => connect_and_call(),
+    };
+    let (response, connection) = result.map_err(|_| CKR_DEVICE_ERROR)?;
+    *idle = IdleConnection::new(connection.socket);
+    match response {
+        Response::Output(bytes) => Ok(bytes),
+        Response::Failure(code) => Err(code),
+        Response::Keys(_) | Response::Slots(_) => Err(CKR_DEVICE_ERROR),
     }
 }
 
-fn exchange(path: &Path, request: &Request, timeout: Duration) -> io::Result<Response> {
-    let address = SockAddr::unix(path)?;
-    let connection = Connection {
-        socket: Socket::new(Domain::UNIX, Type::STREAM, None)?,
-        deadline: Instant::now() + timeout,
-    };
-    connection.call(|socket| socket.connect(&address))?;
-    connection.send(&request.encode())?;
+fn is_closed(error: &io::Error) -> bool {
+    use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+}
 
-    let mut header = [0; HEADER_BYTES];
-    connection.receive(&mut header)?;
-    let body_len = Response::body_len(header).map_err(io::Error::other)?;
-    let mut message = Zeroizing::new(header.to_vec());
-    message.resize(HEADER_BYTES + body_len, 0);
-    connection.receive(&mut message[HEADER_BYTES..])?;
-    Response::decode(&message).map_err(io::Error::other)
+fn exchange(path: &Path, request: &Request, timeout: Duration) -> io::Result<Response> {
+    Connection::open(path, Instant::now() + timeout)?.exchange(&request.encode())
 }
 
 struct Connection {
@@ -61,11 +72,36 @@ struct Connection {
     deadline: Instant,
 }
 
+/// Sets the timeout of one direction. That for writing also limits `connect`, which waits while the
+/// agent's backlog is full.
+type SetTimeout = fn(&Socket, Option<Duration>) -> io::Result<()>;
+
 impl Connection {
+    fn open(path: &Path, deadline: Instant) -> io::Result<Self> {
+        let address = SockAddr::unix(path)?;
+        let connection = Self { socket: Socket::new(Domain::UNIX, Type::STREAM, None)?, deadline };
+        connection.call(Socket::set_write_timeout, |socket| socket.connect(&address))?;
+        Ok(connection)
+    }
+
+    fn exchange(&self, request: &[u8]) -> io::Result<Response> {
+        self.send(request)?;
+        let mut header = [0; HEADER_BYTES];
+        self.receive(&mut header)?;
+        let body_len = Response::body_len(header).map_err(io::Error::other)?;
+        let mut message = Zeroizing::new(header.to_vec());
+        message.resize(HEADER_BYTES + body_len, 0);
+        // A response that is cut short is no sign of an old connection.
+        self.receive(&mut message[HEADER_BYTES..]).map_err(io::Error::other)?;
+        Response::decode(&message).map_err(io::Error::other)
+    }
+
     fn send(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             // Without the flag, a closed connection would end the host with SIGPIPE.
-            let sent = self.call(|socket| socket.send_with_flags(bytes, libc::MSG_NOSIGNAL))?;
+            let sent = self.call(Socket::set_write_timeout, |socket| {
+                socket.send_with_flags(bytes, libc::MSG_NOSIGNAL)
+            })?;
             bytes = &bytes[sent..];
         }
         Ok(())
@@ -74,7 +110,9 @@ impl Connection {
     fn receive(&self, buffer: &mut [u8]) -> io::Result<()> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self.call(|mut socket| socket.read(&mut buffer[filled..]))? {
+            match self
+                .call(Socket::set_read_timeout, |mut socket| socket.read(&mut buffer[filled..]))?
+            {
                 0 => return Err(ErrorKind::UnexpectedEof.into()),
                 len => filled += len,
             }
@@ -83,15 +121,17 @@ impl Connection {
     }
 
     /// Makes a blocking call that ends by the deadline, and repeats it after a signal for the host.
-    fn call<T>(&self, mut system_call: impl FnMut(&Socket) -> io::Result<T>) -> io::Result<T> {
+    fn call<T>(
+        &self,
+        set_timeout: SetTimeout,
+        mut system_call: impl FnMut(&Socket) -> io::Result<T>,
+    ) -> io::Result<T> {
         loop {
             let left = self.deadline.saturating_duration_since(Instant::now());
             if left < TIMEOUT_MIN {
                 return Err(ErrorKind::TimedOut.into());
             }
-            self.socket.set_read_timeout(Some(left))?;
-            // Also limits `connect`, which waits while the agent's backlog is full.
-            self.socket.set_write_timeout(Some(left))?;
+            set_timeout(&self.socket, Some(left))?;
             match system_call(&self.socket) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 result => return result,

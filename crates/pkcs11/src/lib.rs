@@ -13,6 +13,7 @@ mod derived_key;
 #[allow(unsafe_code, reason = "the host calls these functions with raw pointers")]
 mod ffi;
 mod hashing;
+mod idle_connections;
 mod info;
 mod module;
 mod operation;

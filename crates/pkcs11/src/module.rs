@@ -9,6 +9,7 @@ use conclave_pkcs11_wire::{Object, Value};
 use cryptoki_sys::*;
 
 use crate::derived_key::DerivedKey;
+use crate::idle_connections::IdleConnections;
 use crate::info::{self, SESSIONS_MAX, SessionCounts};
 use crate::operation::{Function, Operation, RequestedMechanism};
 use crate::search::{TemplateEntry, meets_criteria};
@@ -23,6 +24,7 @@ pub(crate) struct Module {
     pub(crate) socket: Arc<Path>,
     /// The process that has called `C_Initialize`.
     pub(crate) process_id: u32,
+    pub(crate) connections: IdleConnections,
     pub(crate) slots: Slots,
     /// When the library last asked the agent for its slots.
     pub(crate) last_inquiry: Option<Instant>,
@@ -55,6 +57,7 @@ impl Module {
         Self {
             socket,
             process_id,
+            connections: IdleConnections::default(),
             slots: Slots::default(),
             last_inquiry: None,
             logins: BTreeSet::new(),
@@ -299,7 +302,7 @@ impl Module {
         }
         let mechanism = requested.parsed.filter(|parsed| key.mechanisms.contains(parsed));
         let mechanism = mechanism.ok_or(CKR_MECHANISM_PARAM_INVALID)?;
-        Ok(Operation::new(function, Arc::clone(&self.socket), key, mechanism))
+        Ok(Operation::new(function, key, mechanism))
     }
 
     /// Removes the operation from its session, so that it can run without the lock.

@@ -1,8 +1,5 @@
 //! A signature, a decryption or a key agreement, from its first call to its result.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use conclave_pkcs11_wire::{Key, KeyName, Mechanism, Request};
 use cryptoki_sys::{
     CK_FLAGS, CK_MECHANISM_TYPE, CK_RV, CKF_DECRYPT, CKF_DERIVE, CKF_SIGN, CKR_DATA_LEN_RANGE,
@@ -10,7 +7,6 @@ use cryptoki_sys::{
 };
 use zeroize::Zeroizing;
 
-use crate::agent;
 use crate::hashing::{self, Hasher};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,7 +43,6 @@ pub(crate) struct RequestedMechanism {
 
 pub(crate) struct Operation {
     pub(crate) function: Function,
-    socket: Arc<Path>,
     key: KeyName,
     /// As the agent gets it.
     mechanism: Mechanism,
@@ -75,15 +70,9 @@ pub(crate) enum Progress {
 }
 
 impl Operation {
-    pub(crate) fn new(
-        function: Function,
-        socket: Arc<Path>,
-        key: &Key,
-        mechanism: Mechanism,
-    ) -> Self {
+    pub(crate) fn new(function: Function, key: &Key, mechanism: Mechanism) -> Self {
         Self {
             function,
-            socket,
             key: key.name.clone(),
             mechanism: Mechanism { kind: hashing::base_of(mechanism.kind), ..mechanism },
             output_len: key.output_len,
@@ -93,10 +82,9 @@ impl Operation {
         }
     }
 
-    /// Causes one operation of the cluster.
-    pub(crate) fn call_agent(&self, data: Vec<u8>) -> Result<Zeroizing<Vec<u8>>, CK_RV> {
-        let request = Request::Perform { key: self.key.clone(), mechanism: self.mechanism, data };
-        agent::perform(&self.socket, &request)
+    /// The request for one operation of the cluster.
+    pub(crate) fn to_request(&self, data: Vec<u8>) -> Request {
+        Request::Perform { key: self.key.clone(), mechanism: self.mechanism, data }
     }
 
     /// `capacity` is the size of the host's buffer, or `None` if the host asks for the size. The
@@ -105,6 +93,7 @@ impl Operation {
         &mut self,
         capacity: Option<usize>,
         read_input: impl FnOnce(Option<&mut Hasher>) -> Vec<u8>,
+        perform: impl FnOnce(&Request) -> Result<Zeroizing<Vec<u8>>, CK_RV>,
     ) -> Result<Progress, CK_RV> {
         let Some(capacity) = capacity else { return Ok(Progress::NeedsBuffer(self.output_len)) };
         if self.function == Function::Sign && capacity < self.output_len {
@@ -113,7 +102,7 @@ impl Operation {
         let input = read_input(self.hasher.as_mut());
         let output = match self.undelivered.take().filter(|kept| kept.input == input) {
             Some(kept) => kept.output,
-            None => self.call_agent(input.clone())?,
+            None => perform(&self.to_request(input.clone()))?,
         };
         let len = output.len();
         if len <= capacity {

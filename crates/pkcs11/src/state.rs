@@ -11,9 +11,12 @@ use std::process;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use conclave_pkcs11_wire::Request;
 use cryptoki_sys::{CK_RV, CKR_CRYPTOKI_ALREADY_INITIALIZED, CKR_CRYPTOKI_NOT_INITIALIZED};
+use zeroize::Zeroizing;
 
 use crate::agent;
+use crate::idle_connections::IdleConnections;
 use crate::module::Module;
 
 /// In the runtime directory of conclave-agent.service.
@@ -63,6 +66,18 @@ pub(crate) fn with_module<T>(
     action(lock().as_mut().ok_or(CKR_CRYPTOKI_NOT_INITIALIZED)?)
 }
 
+/// Asks the agent for one operation of the cluster.
+pub(crate) fn call_agent(request: &Request) -> Result<Zeroizing<Vec<u8>>, CK_RV> {
+    let (socket, mut idle) =
+        with_module(|module| Ok((Arc::clone(&module.socket), module.connections.take())))?;
+    let result = agent::perform(&socket, &mut idle, request);
+    // The host may have finalized the library meanwhile.
+    if let Some(module) = lock().as_mut().filter(|module| module.socket == socket) {
+        idle.into_iter().for_each(|connection| module.connections.put(connection));
+    }
+    result
+}
+
 /// Without an agent, the slots stay as they are. An error would hide the host's other tokens too,
 /// because p11-kit loads this library into every program that lists tokens.
 pub(crate) fn refresh_slots() -> Result<(), CK_RV> {
@@ -101,6 +116,13 @@ pub(crate) extern "C" fn lock_before_fork() {
 
 pub(crate) extern "C" fn unlock_after_fork() {
     drop(take_fork_guard());
+}
+
+/// The child may give up its privileges, and must not keep the parent's way to the agent.
+pub(crate) fn disconnect_and_unlock_child() {
+    if let Some(module) = lock().as_mut() {
+        module.connections = IdleConnections::default();
+    }
 }
 
 /// A fork handler of the host may call the library before [`unlock_after_fork`] has run.

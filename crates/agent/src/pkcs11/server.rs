@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use conclave_pkcs11_wire::{HEADER_BYTES, Request, Response, WireError};
 use conclave_transport::{ByteStream, accept_until};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::failure::Failure;
 use super::tokens::Tokens;
@@ -18,6 +18,11 @@ use crate::net::Listener;
 
 /// Leaves file descriptors, which are often limited to 1,024, for the other protocols.
 const CONNECTIONS_MAX: u16 = 512;
+/// The further connections that may wait for their next request.
+const IDLE_MAX: usize = 128;
+/// A connection takes further requests for this long. The socket's permissions count only when a
+/// program connects, so a change of them, or of the program's user, takes effect after this time.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(1);
 /// For reading a request, for writing a response, and for the running requests after a signal.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between the lookups of a key that has no token.
@@ -54,25 +59,20 @@ pub async fn serve(
     let (warnings, received) = mpsc::channel(WARNINGS_MAX);
     let mut reports = socket.0.subscribe();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX.into()));
+    let idle = Semaphore::new(IDLE_MAX);
+    let server = Arc::new(Server { tokens: Arc::clone(&tokens), warnings, permits, idle });
     let accepting = accept_until(socket.0, stop, log, |stream| {
-        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            let warning = format!(
-                "refusing requests beyond {CONNECTIONS_MAX} at once; see `conclave status`, or start a second agent"
-            );
-            let _ = warnings.try_send(warning);
-            return;
-        };
-        let tokens = Arc::clone(&tokens);
-        let warnings = warnings.clone();
-        tokio::spawn(async move {
-            // A broken connection concerns only its program.
-            let _ = serve_connection(stream, &tokens, &warnings).await;
-            drop(permit);
-        });
+        let server = Arc::clone(&server);
+        // A broken connection concerns only its program.
+        if let Some(permit) = server.admit() {
+            tokio::spawn(async move { server.serve_connection(stream, permit).await });
+        }
     });
     let serving = async {
         accepting.await;
-        let _ = timeout(TRANSFER_TIMEOUT, permits.acquire_many(CONNECTIONS_MAX.into())).await;
+        server.idle.close();
+        let all = server.permits.acquire_many(CONNECTIONS_MAX.into());
+        let _ = timeout(TRANSFER_TIMEOUT, all).await;
     };
     let reporting = async {
         while reports.changed().await.is_ok() {
@@ -94,26 +94,67 @@ pub async fn serve(
     }
 }
 
-async fn serve_connection(
-    mut stream: Box<dyn ByteStream>,
-    tokens: &Tokens,
-    warnings: &mpsc::Sender<String>,
-) -> io::Result<()> {
-    let message = timeout(TRANSFER_TIMEOUT, read_message(&mut stream)).await??;
-    let result = match message {
-        Ok(message) => tokens.execute(&message).await,
-        Err(error) => Err(Failure::from(error)),
-    };
-    let response = result.unwrap_or_else(|failure| {
-        let _ = warnings.try_send(failure.reason);
-        Response::Failure(failure.code)
-    });
-    let bytes = response.encode();
-    timeout(TRANSFER_TIMEOUT, stream.write_all(&bytes)).await?
+struct Server {
+    tokens: Arc<Tokens>,
+    warnings: mpsc::Sender<String>,
+    /// One for each connection with a request.
+    permits: Arc<Semaphore>,
+    /// One for each connection without a request. Closed when the agent stops.
+    idle: Semaphore,
+}
+
+type Stream = BufReader<Box<dyn ByteStream>>;
+
+impl Server {
+    fn admit(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        if permit.is_none() {
+            let _ = self.warnings.try_send(format!(
+                "refusing requests beyond {CONNECTIONS_MAX} at once; see `conclave status`, or start a second agent"
+            ));
+        }
+        permit
+    }
+
+    async fn serve_connection(
+        &self,
+        stream: Box<dyn ByteStream>,
+        mut permit: OwnedSemaphorePermit,
+    ) -> Option<()> {
+        let end = Instant::now() + CONNECTION_LIFETIME;
+        let mut stream = BufReader::new(stream);
+        while self.serve_request(&mut stream).await.ok()? && Instant::now() < end {
+            drop(permit);
+            let _waiting = self.idle.try_acquire().ok()?;
+            let next = timeout_at(end, stream.fill_buf()).await.ok()?.ok()?;
+            if next.is_empty() || self.idle.is_closed() {
+                break;
+            }
+            permit = self.admit()?;
+        }
+        Some(())
+    }
+
+    /// Returns whether the stream is at the start of a message again.
+    async fn serve_request(&self, stream: &mut Stream) -> io::Result<bool> {
+        let message = timeout(TRANSFER_TIMEOUT, read_message(stream)).await??;
+        let is_framed = message.is_ok();
+        let result = match message {
+            Ok(message) => self.tokens.execute(&message).await,
+            Err(error) => Err(Failure::from(error)),
+        };
+        let response = result.unwrap_or_else(|failure| {
+            let _ = self.warnings.try_send(failure.reason);
+            Response::Failure(failure.code)
+        });
+        let bytes = response.encode();
+        timeout(TRANSFER_TIMEOUT, stream.write_all(&bytes)).await??;
+        Ok(is_framed)
+    }
 }
 
 /// Reads no body after a bad header.
-async fn read_message(stream: &mut Box<dyn ByteStream>) -> io::Result<Result<Vec<u8>, WireError>> {
+async fn read_message(stream: &mut Stream) -> io::Result<Result<Vec<u8>, WireError>> {
     let mut header = [0; HEADER_BYTES];
     stream.read_exact(&mut header).await?;
     let body_len = match Request::body_len(header) {

@@ -55,18 +55,25 @@ static FUNCTIONS: CK_FUNCTION_LIST = CK_FUNCTION_LIST {
     ..UNSUPPORTED
 };
 
+extern "C" fn begin_child() {
+    catch(|| {
+        state::disconnect_and_unlock_child();
+        Ok(())
+    });
+}
+
 /// The only exported symbol, so it runs before any other function.
 #[unsafe(export_name = "C_GetFunctionList")]
 unsafe extern "C" fn get_function_list(list: *mut *mut CK_FUNCTION_LIST) -> CK_RV {
     static HAS_FORK_HANDLERS: AtomicBool = AtomicBool::new(false);
     catch(|| {
         if !HAS_FORK_HANDLERS.swap(true, Ordering::Relaxed) {
-            // SAFETY: The handlers only lock and unlock. The C library drops them at `dlclose`.
+            // SAFETY: The handlers only lock, unlock and close descriptors. The C library drops them at `dlclose`.
             let error = unsafe {
                 libc::pthread_atfork(
                     Some(state::lock_before_fork),
                     Some(state::unlock_after_fork),
-                    Some(state::unlock_after_fork),
+                    Some(begin_child),
                 )
             };
             if error != 0 {

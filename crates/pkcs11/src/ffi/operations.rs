@@ -10,7 +10,7 @@ use super::memory::{InputBuffer, OutputBuffer, read, read_template, write};
 use crate::derived_key::{DerivedKey, KeyTemplate};
 use crate::hashing;
 use crate::operation::{Function, Operation, Progress, RequestedMechanism};
-use crate::state::with_module;
+use crate::state::{call_agent, with_module};
 
 /// The most that one call hashes. A greater length is more likely a negative number than a buffer.
 const PART_BYTES_MAX: usize = 1024 << 20;
@@ -101,7 +101,7 @@ pub(super) unsafe extern "C" fn derive_key(
         // SAFETY: The host's contract.
         let entries = unsafe { read_template(template, count) }?;
         let template = KeyTemplate::parse(entries, operation.output_len)?;
-        let key = DerivedKey::new(template, &operation.call_agent(point)?)?;
+        let key = DerivedKey::new(template, &call_agent(&operation.to_request(point))?)?;
         let handle = with_module(|module| module.add_key(session, key))?;
         // SAFETY: The host's contract.
         unsafe { write(new_key, handle) }
@@ -135,14 +135,14 @@ fn finish(
     input: &InputBuffer,
     output: &OutputBuffer<CK_BYTE>,
 ) -> Result<(), CK_RV> {
-    let progress = operation.run(output.capacity, |hasher| match hasher {
+    let read_input = |hasher: Option<&mut hashing::Hasher>| match hasher {
         Some(hasher) => {
             input.for_each_chunk(|chunk| hasher.update(chunk));
             hasher.finish()
         }
         None => input.to_vec(),
-    });
-    match progress? {
+    };
+    match operation.run(output.capacity, read_input, call_agent)? {
         Progress::Finished(bytes) => output.fill(&bytes),
         Progress::NeedsBuffer(len) => {
             with_module(|module| module.resume_operation(session, operation))?;

@@ -1,7 +1,8 @@
 """Measures signatures through the PKCS#11 library and the agent, beside the same signatures over gRPC.
 
 Both ways take turns on one cluster of three nodes, with the same keys. The library's callers are threads of Python,
-so its figures include the interpreter's share of the processors. Fails if a signature fails.
+so its figures include the interpreter's share of the processors. The last column has the processor time of the calling
+process, which is the interpreter and the library. Fails if a signature fails.
 """
 
 import argparse
@@ -35,6 +36,7 @@ class Figures(NamedTuple):
     rate: float
     p50_ms: float
     p99_ms: float
+    caller_us: float = 0
 
 
 def launch() -> None:
@@ -55,8 +57,8 @@ def main() -> None:
     slots = library.slots()
 
     print(f"Medians of {settings['rounds']} rounds of {settings['seconds']} s, on {os.cpu_count()} cores.\n")
-    print("| key | clients | gRPC, per s (p50, p99 in ms) | library | ratio of the rates | added p50, ms |")
-    print("|---|---:|---:|---:|---:|---:|")
+    print("| key | clients | gRPC, per s (p50, p99 in ms) | library | ratio of the rates | added p50, ms | caller, µs |")
+    print("|---|---:|---:|---:|---:|---:|---:|")
     for alias, operation, mechanism in CASES:
         for clients in (1, settings["clients"]):
             sessions = [Session(library, slots[alias]) for _ in range(clients)]
@@ -69,7 +71,8 @@ def main() -> None:
                         runs[way].append(measure_library(sessions, mechanism, settings["seconds"]))
             grpc, ours = (Figures(*map(statistics.median, zip(*figures, strict=True))) for figures in runs.values())
             cells = " | ".join(f"{way.rate:,.0f} ({way.p50_ms:.2f}, {way.p99_ms:.1f})" for way in (grpc, ours))
-            print(f"| {alias} | {clients} | {cells} | {ours.rate / grpc.rate:.2f} | {ours.p50_ms - grpc.p50_ms:.2f} |")
+            cells += f" | {ours.rate / grpc.rate:.2f} | {ours.p50_ms - grpc.p50_ms:.2f} | {ours.caller_us:.0f}"
+            print(f"| {alias} | {clients} | {cells} |")
 
 
 def measure_grpc(arn: str, operation: str, clients: int, seconds: int) -> Figures:
@@ -90,9 +93,13 @@ def measure_library(sessions: list[Session], mechanism: Field, seconds: int) -> 
         return latencies
 
     with ThreadPoolExecutor(len(sessions)) as pool:
-        latencies_ms = sorted(latency for part in pool.map(sign_until_the_end, sessions) for latency in part)
+        parts = pool.map(sign_until_the_end, sessions)
+        time.sleep(max(start - time.perf_counter(), 0))
+        before = time.process_time()
+        latencies_ms = sorted(latency for part in parts for latency in part)
+    caller_us = 1e6 * (time.process_time() - before) / len(latencies_ms)
     p50, p99 = (latencies_ms[math.ceil(share * len(latencies_ms)) - 1] for share in (0.5, 0.99))
-    return Figures(len(latencies_ms) / seconds, p50, p99)
+    return Figures(len(latencies_ms) / seconds, p50, p99, caller_us)
 
 
 if __name__ == "__main__":

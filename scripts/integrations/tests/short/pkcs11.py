@@ -9,6 +9,7 @@ import threading
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from ctypes import addressof, byref, c_ulong, create_string_buffer
 from pathlib import Path
 
@@ -52,6 +53,7 @@ def check(rounds: int) -> None:
     read_attributes(sessions)
     signatures += make_wrong_calls(sessions)
     signatures += share_between_threads_and_forks(library, slots["p256"], rounds)
+    signatures += keep_connections(sessions["p256"])
     assert len(audit("--action Sign --limit 100000")) == count_entries("Sign") == signatures
     ok(f"{signatures} signatures have as many audit entries, and no question or wrong call has one")
 
@@ -306,6 +308,49 @@ def share_between_threads_and_forks(library: Library, slot: int, rounds: int) ->
     sign_ecdsa(inherited)
     ok(f"{THREADS} threads sign while the process forks, and each child signs before and after its C_Initialize")
     return rounds * (THREADS + 2) + 2
+
+
+def list_sockets() -> dict[int, str]:
+    links = {}
+    for number in os.listdir("/proc/self/fd"):
+        with suppress(FileNotFoundError):
+            links[int(number)] = os.readlink(f"/proc/self/fd/{number}")
+    return {number: link for number, link in links.items() if link.startswith("socket:")}
+
+
+def keep_connections(session: Session) -> int:
+    """Runs in a child, which starts without the parent's connections."""
+    sign_ecdsa(session)
+    inherited = list_sockets()
+
+    def sign_and_find_connection() -> tuple[int, str]:
+        assert len(session.sign(ECDSA, DIGEST)) == 64
+        [connection] = list_sockets().items() - others.items()
+        return connection
+
+    def check_in_child() -> None:
+        others.update(list_sockets())
+        assert others.items() < inherited.items(), "the child has kept a connection of its parent"
+        # The agent ends a connection after a second, which a slow machine may need for a single signature.
+        assert len({sign_and_find_connection() for _ in range(10)}) < 10
+
+        number, link = sign_and_find_connection()
+        with socket.socket(fileno=os.dup(number)) as copy:
+            assert copy.recv(1) == b"", "the agent has not closed the idle connection"
+        number, new_link = sign_and_find_connection()
+        assert new_link != link
+
+        # A daemon closes the descriptors that it does not know, and uses their numbers again.
+        with open("host-file", "w+b", buffering=0) as file:
+            os.dup2(file.fileno(), number)
+            sign_and_find_connection()
+            os.write(number, b"the host's")
+        assert Path("host-file").read_bytes() == b"the host's"
+
+    others: dict[int, str] = {}
+    in_child(check_in_child)
+    ok("a connection serves many signatures, and neither a child, its end nor a reused descriptor breaks one")
+    return 14
 
 
 def meet_a_broken_agent(library: Library) -> None:
