@@ -96,7 +96,6 @@ def package_aims() -> list[Aim]:
     return [
         against_openbao(64, None, "at least", 2),
         against_openbao(64, "aws", "at least", 3),
-        against_openbao(16, "agent", "above", 1),
         *(against_openbao(16, path, "at least", 1.5) for path in DIRECT_APIS),
         against_etcd(64, "at least", 1.6),
         Aim("Encrypt to the bare echo, 64 clients, gRPC", share_of_echo, "at least", 0.5),
@@ -112,10 +111,11 @@ def plain_aims() -> list[Aim]:
 
 
 def agent_aims() -> list[Aim]:
-    aims = []
-    for path, api in DIRECT_APIS.items():
-        ratio = rate_ratio(load_name("encrypt", 64, "agent"), "conclave", load_name("encrypt", 64, path))
-        aims.append(Aim(f"Encrypt, 64 clients, AWS API through the agent to direct {api}", ratio, "at least", 0.8))
+    aims = [against_openbao(16, "agent", "above", 1)]
+    for clients, path, bound in [(1, "aws", 0.7), (16, "aws", 0.8), (64, "aws", 0.8), (64, None, 0.8)]:
+        ratio = rate_ratio(load_name("encrypt", clients, "agent"), "conclave", load_name("encrypt", clients, path))
+        load = f"Encrypt, {clients} client{'s' if clients > 1 else ''}"
+        aims.append(Aim(f"{load}, AWS API through the agent to direct {DIRECT_APIS[path]}", ratio, "at least", bound))
     return aims
 
 

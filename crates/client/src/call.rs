@@ -54,9 +54,6 @@ use crate::{
 /// The default timeout of a call, including retries.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
-/// The pause between two health checks of a node, for a balanced client.
-const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
-
 /// The endpoints, credentials and timeout of a [`Client`].
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
@@ -88,6 +85,8 @@ pub struct Client {
     is_balanced: bool,
     /// Calls of a balanced client with the same turn go to the same node. By default, each call has its own.
     pub(crate) turn: Option<usize>,
+    /// Whether a balanced client begins at the leader, if that is near.
+    pub(crate) prefers_leader: bool,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
     on_unsaved: Option<UnsavedObserver>,
@@ -185,6 +184,7 @@ impl Client {
             allow_sealed: false,
             is_balanced: false,
             turn: None,
+            prefers_leader: false,
             only_open: false,
             on_failure: None,
             on_unsaved: None,
@@ -302,29 +302,6 @@ impl Client {
     /// [`Client::check_health`] beside the calls, so the client knows these nodes.
     pub fn balanced(&self) -> Self {
         Self { is_balanced: true, ..self.clone() }
-    }
-
-    /// Checks the readiness of all nodes until the future is dropped. Calls `on_change` with the
-    /// reason when a node stops being ready, and with `None` when the node is ready again.
-    pub async fn check_health(&self, on_change: impl Fn(&Endpoint, Option<&str>)) {
-        let check_node = async |node: &Node| {
-            let mut checked_link = Arc::downgrade(&node.link(false));
-            loop {
-                let link = node.link(false);
-                if !std::mem::replace(&mut checked_link, Arc::downgrade(&link))
-                    .ptr_eq(&checked_link)
-                {
-                    // The handshake with a new certificate may take longer than a check.
-                    let _ = link.check_ready().await;
-                }
-                let checked = link.check_ready().await;
-                if node.health().record(checked.as_ref().ok().copied()) {
-                    on_change(&node.dialer.endpoint, checked.err().as_deref());
-                }
-                tokio::time::sleep(HEALTH_INTERVAL).await;
-            }
-        };
-        join_all(self.nodes.list.iter().map(check_node)).await;
     }
 
     /// Returns a client that also accepts sealed nodes. Credentials go only to proven nodes.

@@ -11,7 +11,7 @@ pub const TARGET_PREFIX: &str = "TrentService.";
 
 /// Whether an operation of `kms.proto` may be joined. These operations only use a key, so a call
 /// that is given up and repeated has two audit entries, and at worst needs a new approval, as after
-/// a lost response. A signature would take too long.
+/// a lost response. Nodes before 0.6 refuse Sign.
 pub fn is_joinable(operation: &str) -> bool {
     matches!(
         operation,
@@ -22,6 +22,7 @@ pub fn is_joinable(operation: &str) -> bool {
             | "GenerateDataKeyWithoutPlaintext"
             | "GenerateMac"
             | "VerifyMac"
+            | "Sign"
     )
 }
 

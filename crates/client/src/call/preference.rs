@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::Client;
 use crate::retry::RetryState;
-use crate::routing::balance::order_nodes;
+use crate::routing::balance::{find_leader_turn, order_nodes};
 use crate::routing::survey::find_faster_node;
 
 impl Client {
@@ -21,7 +21,8 @@ impl Client {
                 let nodes = self.nodes.list.iter();
                 let distances: Vec<_> = nodes.map(|node| node.health().distance()).collect();
                 let next_turn = || self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed);
-                order_nodes(&distances, self.turn.unwrap_or_else(next_turn))
+                let leader = self.prefers_leader.then(|| find_leader_turn(&distances)).flatten();
+                order_nodes(&distances, leader.or(self.turn).unwrap_or_else(next_turn))
             }
             None => (0..count).map(|offset| (preferred + offset) % count).collect(),
         }

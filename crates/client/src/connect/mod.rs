@@ -108,11 +108,13 @@ pub(crate) struct Distance {
     pub(crate) to_node: Duration,
     /// As the node reports. Zero for the leader, and for a node that reports nothing.
     pub(crate) node_to_leader: Duration,
+    /// Whether the node has reported a way to the leader, however short.
+    pub(crate) forwards: bool,
 }
 
 impl Distance {
     pub(crate) const UNKNOWN: Self =
-        Self { to_node: Duration::MAX, node_to_leader: Duration::ZERO };
+        Self { to_node: Duration::MAX, node_to_leader: Duration::ZERO, forwards: true };
 
     pub(crate) fn to_leader_and_back(self) -> Duration {
         self.to_node.saturating_add(self.node_to_leader)
@@ -189,7 +191,11 @@ impl Link {
                 let reported = micros.map(Duration::from_micros);
                 let node_to_leader =
                     reported.filter(|it| *it >= FORWARDING_MIN).unwrap_or_default();
-                Ok(Distance { to_node: began.elapsed(), node_to_leader })
+                Ok(Distance {
+                    to_node: began.elapsed(),
+                    node_to_leader,
+                    forwards: micros.is_some(),
+                })
             }
             Ok(Ok(_)) => Err("the node is not ready; see `conclave status`".to_owned()),
             Ok(Err(status)) => Err(root_cause(&status)),

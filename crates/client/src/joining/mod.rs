@@ -5,7 +5,7 @@
 //! so a call that a node has given up delays no neighbour again.
 //!
 //! The calls form *groups*, whose size follows the load (`demand.rs`). A group fills the queue of one
-//! node (`queue.rs`), and the next group goes to the next near node.
+//! node (`queue.rs`). Small groups go to the leader, and large ones to the near nodes in turn.
 
 mod demand;
 mod queue;
@@ -24,7 +24,7 @@ use prost::Message;
 use tokio::time::Instant;
 use tonic::Request;
 
-use self::demand::Demand;
+use self::demand::{Demand, Dispatch};
 use self::queue::{Attempt, NodeQueue};
 use crate::attempt::ATTEMPT_AGE_MS;
 use crate::call::Client;
@@ -42,9 +42,17 @@ const AWS_BYTES_MAX: usize = 16 * 1024;
 /// A request with one of these texts may be slow, and travels alone so that the node does not give
 /// it up. A plaintext with these bytes only loses the batch.
 ///
-/// The first text begins the names of RSA's algorithms. The others begin the alias of a managed key,
-/// whose first use creates the key and waits for the key journal; JSON may escape a slash.
-const SLOW_MARKS: [&[u8]; 3] = [b"RSAES_", b"alias/aws/", br"alias\/aws\/"];
+/// The first two texts begin the alias of a managed key, whose first use creates the key and waits for
+/// the key journal; JSON may escape a slash. The others are in the names of slow algorithms.
+const SLOW_MARKS: [&[u8]; 7] = [
+    b"alias/aws/",
+    br"alias\/aws\/",
+    b"RSAES_",
+    b"RSASSA_",
+    b"ML_DSA_",
+    b"ECDSA_SHA_384",
+    b"ECDSA_SHA_512",
+];
 
 /// The client of one domain. Clones share their batches. Not part of the stable interface.
 #[doc(hidden)]
@@ -65,19 +73,21 @@ struct Groups {
 /// Counts towards the demand until it is dropped.
 struct RunningCall<'a> {
     demand: &'a Mutex<Demand>,
-    group_len: usize,
+    dispatch: Dispatch,
+    began: Instant,
 }
 
 impl<'a> RunningCall<'a> {
     fn begin(demand: &'a Mutex<Demand>) -> Self {
-        let group_len = demand.lock().begin_call(Instant::now().into_std());
-        Self { demand, group_len }
+        let began = Instant::now();
+        let dispatch = demand.lock().begin_call(began.into_std());
+        Self { demand, dispatch, began }
     }
 }
 
 impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
-        self.demand.lock().end_call();
+        self.demand.lock().end_call(self.began.elapsed());
     }
 }
 
@@ -146,7 +156,9 @@ impl JoiningClient {
             // Only the holder of a certificate may send a batch.
             let first_certificate = client.certificate_hash().filter(|_| !is_slow);
             let running = first_certificate.map(|_| RunningCall::begin(&self.groups.demand));
-            let group_len = running.as_ref().map_or(1, |running| running.group_len);
+            let Dispatch { group_len, prefers_leader } =
+                running.as_ref().map_or(Dispatch::ALONE, |running| running.dispatch);
+            client.prefers_leader = prefers_leader;
             client.turn = (group_len > 1).then(|| self.groups.departures.load(Ordering::Relaxed));
             let send = |endpoint: &Endpoint, channel: AttemptChannel, request: Request<Bytes>| {
                 // After a replacement, the certificate of `channel` is uncertain.

@@ -186,8 +186,11 @@ impl NodeQueue {
         }
         match response.and_then(|response| decode_results(response.into_inner(), batch.len())) {
             Ok(results) => {
-                for (waiter, result) in batch.into_iter().zip(results) {
-                    let _ = waiter.outcome.send(Outcome::Ended(to_attempt_result(result)));
+                for (Waiter { attempt, outcome, .. }, result) in batch.into_iter().zip(results) {
+                    let _ = outcome.send(match may_be_unjoinable(&result) {
+                        true => Outcome::Returned(attempt),
+                        false => Outcome::Ended(to_attempt_result(result)),
+                    });
                 }
             }
             Err(status) if status.code() == Code::Unimplemented => {
@@ -254,6 +257,12 @@ fn decode_results(message: Bytes, len: usize) -> Result<Vec<JoinedResult>, Statu
         Ok(JoinedResponse { results }) if results.len() == len => Ok(results),
         _ => Err(Status::internal("the response does not match the calls of the batch")),
     }
+}
+
+/// An older node calls an operation invalid if it cannot join it. Without a revision, nothing has run.
+fn may_be_unjoinable(result: &JoinedResult) -> bool {
+    let code = result.error.as_ref().map(|error| Code::from(error.code));
+    code == Some(Code::InvalidArgument) && result.revision.is_empty()
 }
 
 fn to_attempt_result(result: JoinedResult) -> AttemptResult {

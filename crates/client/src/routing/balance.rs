@@ -75,13 +75,23 @@ pub(crate) fn order_nodes(distances: &[Option<Distance>], call: usize) -> Vec<us
     order
 }
 
+/// The number of a call that [`order_nodes`] sends to the leader. `None` if the leader is not near, or
+/// if several nodes seem to lead, as they do shortly after an election.
+pub(crate) fn find_leader_turn(distances: &[Option<Distance>]) -> Option<usize> {
+    let leads = |node: &usize| distances[*node].is_some_and(|it| !it.forwards);
+    let mut leaders = (0..distances.len()).filter(leads);
+    let leader = leaders.next().filter(|_| leaders.next().is_none())?;
+    near_nodes(distances).iter().position(|node| *node == leader)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn way(to_node: u64, node_to_leader: u64) -> Option<Distance> {
+        let forwards = node_to_leader > 0;
         let [to_node, node_to_leader] = [to_node, node_to_leader].map(Duration::from_millis);
-        Some(Distance { to_node, node_to_leader })
+        Some(Distance { to_node, node_to_leader, forwards })
     }
 
     fn ms(ms: u64) -> Option<Distance> {
@@ -111,6 +121,15 @@ mod tests {
         assert_eq!(near_nodes(&[way(1, 1), way(1, 0), way(1, 1)]), [0, 1, 2]);
         assert_eq!(near_nodes(&[way(40, 0), way(1, 42), way(40, 40)]), [1]);
         assert_eq!(near_nodes(&[way(150, 0), way(1, 160), way(1, 158)]), [1, 2]);
+    }
+
+    #[test]
+    fn only_a_near_and_certain_leader_is_preferred() {
+        let order = |nodes: &[_]| find_leader_turn(nodes).map(|turn| order_nodes(nodes, turn));
+        assert_eq!(order(&[None, way(1, 1), way(1, 0), way(1, 1)]), Some(vec![2, 3, 1, 0]));
+        assert_eq!(order(&[way(1, 42), way(40, 0)]), None);
+        assert_eq!(order(&[way(1, 0), way(1, 0), way(1, 1)]), None);
+        assert_eq!(order(&[None, way(1, 1), Health::new().distance()]), None);
     }
 
     #[test]

@@ -97,7 +97,8 @@ mod tests {
     fn a_quick_handshake_tells_load_from_distance() {
         let ms = Duration::from_millis;
         let busy = |check, to_leader, handshake: Option<u64>| {
-            let checked = Distance { to_node: ms(check), node_to_leader: ms(to_leader) };
+            let checked =
+                Distance { to_node: ms(check), node_to_leader: ms(to_leader), forwards: true };
             is_only_busy(checked, handshake.map(ms))
         };
         assert!(busy(60, 0, Some(1)) && busy(1, 0, Some(60)) && busy(1, 0, None));

@@ -167,10 +167,15 @@ async fn changes_and_large_or_slow_calls_travel_alone() {
         scene.call("b", request("Decrypt", "")),
         scene.call("managed", request("Encrypt", r#"{"KeyId": "alias/aws/s3"}"#)),
         scene.call("escaped", request("Encrypt", r#"{"KeyId": "alias\/aws\/s3"}"#)),
+        scene.call("c", request("Sign", r#"{"SigningAlgorithm": "ECDSA_SHA_256"}"#)),
+        scene.call("pss", request("Sign", r#"{"SigningAlgorithm": "RSASSA_PSS_SHA_256"}"#)),
     ])
     .await;
     assert!(replies.iter().all(Result::is_ok));
-    assert_eq!(scene.take_received(), ["a+b", "change", "escaped", "large", "managed", "rsa"]);
+    assert_eq!(
+        scene.take_received(),
+        ["a+b+c", "change", "escaped", "large", "managed", "pss", "rsa"]
+    );
     let last = replies[4].as_ref().unwrap();
     assert_eq!(last.request_id.as_str(), "b");
     assert_eq!(last.revision.as_ref().unwrap().to_string(), "eu:9:1");
@@ -206,6 +211,20 @@ async fn an_older_node_gets_single_calls_that_are_no_retries() {
     assert_eq!(scene.encrypt(&["a", "b"]).await, ["a", "b"]);
     assert_eq!(scene.encrypt(&["c", "d"]).await, ["c", "d"]);
     assert_eq!(scene.take_received(), ["a", "a+b", "b", "c", "d"]);
+}
+
+#[tokio::test]
+async fn a_call_that_an_older_node_cannot_join_travels_alone() {
+    let scene = Scene::busy(|_| {
+        let (code, name) = (Code::InvalidArgument.into(), "ValidationException".to_owned());
+        let error = Some(BatchError { code, name, ..Default::default() });
+        let refusal = JoinedResult { error, ..Default::default() };
+        let audited = JoinedResult { revision: "eu:9:0".to_owned(), ..refusal.clone() };
+        ScriptedResponse::of(&JoinedResponse { results: vec![refusal, audited] })
+    })
+    .await;
+    assert_eq!(scene.encrypt(&["a", "b"]).await, ["a", "ValidationException"]);
+    assert_eq!(scene.take_received(), ["a", "a+b"]);
 }
 
 #[tokio::test]
