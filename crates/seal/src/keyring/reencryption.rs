@@ -16,21 +16,22 @@ use std::sync::Arc;
 
 use conclave_crypto::entropy::Entropy;
 use conclave_proto::record;
-use conclave_store::{GuardDigest, Kind, ReadError, RecordId, View, Write};
+use conclave_store::{GuardDigest, Kind, MAX_GUARDS_PER_TXN, ReadError, RecordId, View, Write};
 use prost::Message;
 
 use super::key_epochs::DomainKeyEpochs;
 use super::{Keyring, RecordError};
 
-/// The maximum number of records per page. Reading a page blocks the application of log entries.
-pub const PAGE_RECORDS_MAX: usize = 32;
+/// The maximum number of records per page. Reading a page blocks the application of log entries, and
+/// a txn needs one more guard, for the domain keys.
+pub const PAGE_RECORDS_MAX: usize = MAX_GUARDS_PER_TXN - 1;
 
 /// The maximum size of the stale records on a page, in bytes. The writes of a page then fit easily
 /// into a txn.
 pub const PAGE_BYTES_MAX: usize = 256 << 10;
 
 /// A scan over all encrypted records, ordered by kind and id.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct RecordScan {
     /// Records under a lower epoch are stale.
     newest: u32,

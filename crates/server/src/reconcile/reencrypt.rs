@@ -4,7 +4,7 @@
 //! rotation adds a key with the next *epoch* number. The older keys still decrypt the *stale*
 //! records, until a transaction (txn) *retires* the keys by deleting them.
 //!
-//! The leader does the work, a page of records at a time. Each record names its domain key, so a
+//! The leader does the work, a few pages of records at a time. Each record names its domain key, so a
 //! new leader starts again and finds fewer records.
 //!
 //! 1. Count the records under older keys.
@@ -32,6 +32,7 @@ use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::reencryption::{NoStaleRecords, RecordScan, ScanPage, StaleRecord};
 use conclave_seal::keyring::rotation::{DomainKeyEpochs, DomainKeyError};
+use futures::future::join_all;
 use tracing::{debug, error, info};
 
 use crate::admin::domain_key::{domain_key_due, domain_key_resource, rotate_domain_key};
@@ -42,7 +43,9 @@ use crate::tasks::{Job, JobFailure};
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after each step, as a multiple of the step's duration.
-const PAUSE_FACTOR: u32 = 8;
+const PAUSE_FACTOR: u32 = 3;
+/// The txns of a step travel together, because most of a commit's time is a wait for the quorum.
+const PAGES_PER_STEP: usize = 8;
 /// The bounds prevent a busy loop, and a long sleep after a single slow commit.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -138,12 +141,7 @@ async fn step(
             Ok(NextDelay::Proportional)
         }
         ReencryptionPhase::Reencrypting(scan) => {
-            let page = read_page(hosted, scan)?;
-            if !page.stale.is_empty() {
-                reencrypt_records(hosted, &page.stale).await?;
-                hosted.reencryption.subtract(page.stale.len());
-            }
-            scan.advance(&page);
+            *scan = reencrypt_pages(hosted, scan.clone()).await?;
             if scan.is_finished() {
                 *phase = ReencryptionPhase::counting(hosted)?;
             }
@@ -179,6 +177,23 @@ fn read_page(hosted: &HostedDomain, scan: &RecordScan) -> Result<ScanPage, Reque
     scan.read_page(&hosted.replica.view()).map_err(reencryption_failed)
 }
 
+/// Returns the scan after the next pages. After a failure, reading them again finds what is left.
+async fn reencrypt_pages(
+    hosted: &Arc<HostedDomain>,
+    mut scan: RecordScan,
+) -> Result<RecordScan, RequestError> {
+    let mut pages = Vec::new();
+    while pages.len() < PAGES_PER_STEP && !scan.is_finished() {
+        let page = read_page(hosted, &scan)?;
+        scan.advance(&page);
+        pages.push(page.stale);
+    }
+    pages.retain(|stale| !stale.is_empty());
+    let commits: Vec<_> = pages.iter().map(|stale| reencrypt_records(hosted, stale)).collect();
+    join_all(commits).await.into_iter().collect::<Result<(), _>>()?;
+    Ok(scan)
+}
+
 /// Re-encrypts records in a single txn. A concurrent change of any record aborts the whole txn.
 async fn reencrypt_records(
     hosted: &Arc<HostedDomain>,
@@ -198,7 +213,9 @@ async fn reencrypt_records(
         parameters: vec![("count", stale.len().to_string())],
         ..SystemEvent::default()
     };
-    commit_event_without_retry(hosted, &event, &writes, guards).await.map(drop)
+    commit_event_without_retry(hosted, &event, &writes, guards).await?;
+    hosted.reencryption.subtract(stale.len());
+    Ok(())
 }
 
 async fn retire_older_keys(
