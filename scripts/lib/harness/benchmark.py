@@ -10,12 +10,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from lib.harness import web
 from lib.harness.client import Json
 from lib.harness.dev import read_variables
+from lib.harness.tls import client_context
 from lib.harness.tools import ROOT
 
 # Begins the last line of a benchmark that has measured everything, but has missed a limit.
 MISS_MARK = "Beyond the limit: "
+METRICS_TIMEOUT_SECS = 900
 
 
 class DevCluster:
@@ -50,6 +53,14 @@ class DevCluster:
     def size(self) -> int:
         """The number of audit entries."""
         return int(self.json("audit status")["size"])
+
+    def find_metric(self, api: str, name: str) -> float | None:
+        """The first value whose name begins with `name`, from the node at the address `api`."""
+        tls = client_context(
+            self.env["CONCLAVE_CA_CERT"], self.env["CONCLAVE_CLIENT_CERT"], self.env["CONCLAVE_CLIENT_KEY"]
+        )
+        lines = web.send("GET", f"https://{api}/metrics", ca=tls, timeout_secs=METRICS_TIMEOUT_SECS).text.splitlines()
+        return next((float(line.split()[-1]) for line in lines if line.startswith(name)), None)
 
 
 class Report:

@@ -15,9 +15,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from lib.harness import ports, web
+from lib.harness import ports
 from lib.harness.benchmark import DevCluster, run_dev, say
-from lib.harness.tls import client_context
 from lib.harness.waiting import wait_for
 
 WAIT_SECONDS_MAX = 900
@@ -83,14 +82,11 @@ class GrowingCluster(DevCluster):
         return self.read_metric(node, INDEX_LAG)
 
     def read_metric(self, node: Node, name: str, default: int | None = None) -> int:
-        tls = client_context(
-            self.env["CONCLAVE_CA_CERT"], self.env["CONCLAVE_CLIENT_CERT"], self.env["CONCLAVE_CLIENT_KEY"]
-        )
-        lines = web.send("GET", f"https://{node.api}/metrics", ca=tls, timeout_secs=WAIT_SECONDS_MAX).text.splitlines()
-        value = next((int(float(line.split()[-1])) for line in lines if line.startswith(name)), default)
+        value = self.find_metric(node.api, name)
+        value = default if value is None else value
         if value is None:
             sys.exit(f"{node.name} has no metric {name}")
-        return value
+        return int(value)
 
     def load(self, flags: str, seconds: int) -> None:
         """Encrypts for `seconds`, and for one more second of warm-up."""

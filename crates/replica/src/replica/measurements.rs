@@ -61,6 +61,11 @@ impl Replica {
         &self.proposer.commit_times
     }
 
+    /// The times for which applying entries has kept all decisions waiting.
+    pub fn apply_times(&self) -> &Histogram {
+        &self.core.applied.round_times
+    }
+
     /// The durations of the durable writes to the Raft log.
     pub fn fsync_times(&self) -> &Histogram {
         &self.core.log_backlog.write_times

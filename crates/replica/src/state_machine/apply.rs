@@ -36,6 +36,7 @@ use crate::audit_log::{
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
+use crate::histogram::Histogram;
 use crate::types::{ApplyReply, CommandError, Entry, LogId, StoredMembership};
 
 /// A read verifies at most this many files by itself, and leaves more to the background scrub.
@@ -57,6 +58,8 @@ pub(crate) struct AppliedState {
     /// Bytes of commands applied since the last snapshot began.
     pub(super) unsnapshotted_bytes: AtomicU64,
     pub(crate) pace: Pace,
+    /// How long each round has held the write lock.
+    pub(crate) round_times: Histogram,
     clock: Arc<ClusterClock>,
     counters: Arc<Counters>,
 }
@@ -107,6 +110,7 @@ impl AppliedState {
             events,
             unsnapshotted_bytes: AtomicU64::new(0),
             pace: Pace::default(),
+            round_times: Histogram::default(),
             clock,
             counters,
         })
@@ -224,6 +228,7 @@ impl AppliedState {
         let mut round = ApplyRound::default();
         {
             let mut content = self.content.write().expect(UNPOISONED);
+            let began = Instant::now();
             let mut audit_log = self.audit_log();
             for entry in entries {
                 round.apply(&mut content, entry)?;
@@ -235,6 +240,7 @@ impl AppliedState {
             let mut recent = self.recent_entries.lock();
             round.chain_entries.drain(..).for_each(|appended| recent.push(appended.entry));
             round.applied_index = content.state.applied().0;
+            self.round_times.observe(began.elapsed());
         }
         Ok(self.publish(round, entries.len()))
     }

@@ -23,6 +23,7 @@ pub(super) fn register_load(registry: &mut Registry, hosted: &HostedDomain) {
     let replica = &hosted.replica;
     for (name, help, times) in [
         ("commit_duration_seconds", "From a proposal to its outcome", replica.commit_times()),
+        ("apply_duration_seconds", "Applying log entries, on one core", replica.apply_times()),
         ("fsync_duration_seconds", "Durable writes of the Raft log", replica.fsync_times()),
     ] {
         histograms(registry, name, help, [(Labels::new(), times)]);
