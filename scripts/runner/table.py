@@ -40,6 +40,7 @@ TEST_SETUP = [TOOLS, BUILD]
 SOURCES = every(
     "cargo fmt --all --check",
     "scripts/check-structure",
+    "scripts/checks/secret-files",
     "scripts/checks/blocking-calls",
     "scripts/checks/portability",
     "scripts/checks/key-store-format",
