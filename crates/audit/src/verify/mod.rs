@@ -9,7 +9,7 @@
 //! 4. The final *checkpoint* must have a valid signature, and the computed size and hashes.
 //!
 //! A *history* is a series of exports. Each export must begin within the previous export or at its
-//! end, and must contain the root of the previous checkpoint like an expectation.
+//! end, and must contain the root and the head of the previous checkpoint like expectations.
 //! So only the last export needs the auditor's key, and earlier ones may have a key that was replaced.
 //!
 //! A successful verification proves that the export contains all entries up to the checkpoint, as
@@ -307,7 +307,9 @@ impl Verifier {
                 _ => Ok(later.collect()),
             };
         }
-        Ok([Expectation { size: end.size, hash: end.root() }].into_iter().chain(later).collect())
+        // The root of an export without entries does not cover its head, which an expectation may name.
+        let link = [end.root(), end.hash].map(|hash| Expectation { size: end.size, hash });
+        Ok(link.into_iter().chain(later).collect())
     }
 
     fn verify_entry(&mut self, exported: &DecryptedEntry) -> Result<(), Finding> {

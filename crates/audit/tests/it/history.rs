@@ -121,6 +121,24 @@ fn a_replaced_key_counts_only_where_the_given_key_covers_its_entries() {
     }
 }
 
+/// Anybody can sign an export without entries, and choose each hash of its start.
+#[test]
+fn an_empty_export_meets_no_false_expectation() {
+    let key = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
+    let named = VerifierKey::new(origin().as_str(), key.verifying_key()).unwrap();
+    let real = head(4);
+    let hashes = [real.hash, real.root(), [1; 32]];
+    for (hash, root) in hashes.into_iter().flat_map(|hash| hashes.map(|root| (hash, root))) {
+        let start = Head::from_parts(4, &hash, &[root.to_vec()]).unwrap();
+        let checkpoint = Line::Checkpoint(Checkpoint::of(origin(), &start, 0).sign(&key));
+        let header = Line::Header(Header { audit_key: named.clone(), start, ..header() });
+        let exports = [header.encode(), checkpoint.encode(), export(4, 9)];
+        let expected = vec![Expectation { size: 4, hash: [1; 32] }];
+        let found = verify(Verifier::new(Some(audit_key()), expected).history(), &exports);
+        assert!(matches!(found, Err(Finding::Expected { .. })), "{found:?}");
+    }
+}
+
 /// A replaced key has the name of the log. Only a history can have such a key.
 #[test]
 fn a_key_that_cannot_count_is_refused_at_the_header() {
