@@ -33,8 +33,8 @@ pub(crate) fn describe(socket: &Path, timeout: Duration) -> Option<Vec<Slot>> {
 /// Uses the `idle` connection if it still works, and leaves a connection for the next request there.
 ///
 /// The agent closes a connection when it is old, or when the agent stops. So if an idle connection
-/// ends without a response, a new one repeats the request. Only after a crash of the agent can the
-/// cluster already have performed it, and the audit log then has both uses.
+/// ends without a response, a new one repeats the request. If the agent has ended in the middle of the
+/// request, the cluster may already have performed it, and the audit log then has both uses.
 pub(crate) fn perform(
     path: &Path,
     idle: &mut Option<IdleConnection>,

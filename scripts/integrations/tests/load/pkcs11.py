@@ -57,7 +57,9 @@ def main() -> None:
     slots = library.slots()
 
     print(f"Medians of {settings['rounds']} rounds of {settings['seconds']} s, on {os.cpu_count()} cores.\n")
-    print("| key | clients | gRPC, per s (p50, p99 in ms) | library | ratio of the rates | added p50, ms | caller, µs |")
+    print(
+        "| key | clients | gRPC, per s (p50, p99 in ms) | library | ratio of the rates | added p50, ms | caller, µs |"
+    )
     print("|---|---:|---:|---:|---:|---:|---:|")
     for alias, operation, mechanism in CASES:
         for clients in (1, settings["clients"]):

@@ -347,10 +347,16 @@ def keep_connections(session: Session) -> int:
             os.write(number, b"the host's")
         assert Path("host-file").read_bytes() == b"the host's"
 
+        os.close(0)
+        with socket.socket(fileno=os.dup(max(list_sockets().keys() - others.keys()))) as copy:
+            assert copy.fileno() == 0 and copy.recv(1) == b""
+        assert len(session.sign(ECDSA, DIGEST)) == 64
+        assert 0 not in list_sockets(), "the library has kept the descriptor of a standard stream"
+
     others: dict[int, str] = {}
     in_child(check_in_child)
     ok("a connection serves many signatures, and neither a child, its end nor a reused descriptor breaks one")
-    return 14
+    return 15
 
 
 def meet_a_broken_agent(library: Library) -> None:
