@@ -45,7 +45,7 @@ use crate::{
     reply::Reply,
     request_id::RequestId,
     retry::{CallKind, Repetition, RetryState},
-    routing::balance::Health,
+    routing::balance::{FirstChoice, Health},
     routing::node::{Links, Node},
     routing::survey::SurveyTimer,
     session::{SessionConfig, SessionCredentials},
@@ -85,8 +85,8 @@ pub struct Client {
     is_balanced: bool,
     /// Calls of a balanced client with the same turn go to the same node. By default, each call has its own.
     pub(crate) turn: Option<usize>,
-    /// Whether a balanced client begins at the leader, if that is near.
-    pub(crate) prefers_leader: bool,
+    /// Takes precedence over the turn, if such a node is near.
+    pub(crate) first_choice: Option<FirstChoice>,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
     on_unsaved: Option<UnsavedObserver>,
@@ -184,7 +184,7 @@ impl Client {
             allow_sealed: false,
             is_balanced: false,
             turn: None,
-            prefers_leader: false,
+            first_choice: None,
             only_open: false,
             on_failure: None,
             on_unsaved: None,

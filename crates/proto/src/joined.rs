@@ -11,7 +11,7 @@ pub const TARGET_PREFIX: &str = "TrentService.";
 
 /// Whether an operation of `kms.proto` may be joined. These operations only use a key, so a call
 /// that is given up and repeated has two audit entries, and at worst needs a new approval, as after
-/// a lost response. Nodes before 0.6 refuse Sign.
+/// a lost response. Nodes refuse a Sign that needs a key store, and before 0.6 every Sign.
 pub fn is_joinable(operation: &str) -> bool {
     matches!(
         operation,

@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::Client;
+use crate::connect::Distance;
 use crate::retry::RetryState;
-use crate::routing::balance::{find_leader_turn, order_nodes};
+use crate::routing::balance::order_nodes;
 use crate::routing::survey::find_faster_node;
 
 impl Client {
@@ -18,14 +19,22 @@ impl Client {
         match self.pinned {
             Some(node) => vec![node],
             None if self.is_balanced => {
-                let nodes = self.nodes.list.iter();
-                let distances: Vec<_> = nodes.map(|node| node.health().distance()).collect();
+                let distances = self.distances();
                 let next_turn = || self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed);
-                let leader = self.prefers_leader.then(|| find_leader_turn(&distances)).flatten();
-                order_nodes(&distances, leader.or(self.turn).unwrap_or_else(next_turn))
+                let chosen = self.first_choice.and_then(|choice| choice.find_turn(&distances));
+                order_nodes(&distances, chosen.or(self.turn).unwrap_or_else(next_turn))
             }
             None => (0..count).map(|offset| (preferred + offset) % count).collect(),
         }
+    }
+
+    /// Whether the next call would begin at the kind of node that the client has chosen.
+    pub(crate) fn has_first_choice(&self) -> bool {
+        self.first_choice.is_some_and(|choice| choice.find_turn(&self.distances()).is_some())
+    }
+
+    fn distances(&self) -> Vec<Option<Distance>> {
+        self.nodes.list.iter().map(|node| node.health().distance()).collect()
     }
 
     /// Prefers the node that has answered after a failure, and looks for a faster node after slow

@@ -24,6 +24,8 @@ pub(super) struct Demand {
     period_end: Instant,
     /// Of roughly the last 32 calls.
     average: Duration,
+    /// Whether the rate limit of one node has ever been too low for this agent.
+    was_throttled: bool,
 }
 
 /// How a call travels.
@@ -41,7 +43,14 @@ impl Dispatch {
 
 impl Demand {
     pub(super) fn new(now: Instant) -> Self {
-        Self { running: 0, peak: 0, earlier_peak: 0, period_end: now, average: Duration::ZERO }
+        Self {
+            running: 0,
+            peak: 0,
+            earlier_peak: 0,
+            period_end: now,
+            average: Duration::ZERO,
+            was_throttled: false,
+        }
     }
 
     /// Counts a call until [`Self::end_call`].
@@ -59,8 +68,14 @@ impl Demand {
             ..JOINING_MIN => 1,
             _ => (calls / GROUPS).clamp(SMALL_GROUP_LEN.min(calls / 2), CALLS_MAX),
         };
-        let prefers_leader = group_len <= SMALL_GROUP_LEN && self.average < FAST_CALL;
+        let prefers_leader =
+            group_len <= SMALL_GROUP_LEN && self.average < FAST_CALL && !self.was_throttled;
         Dispatch { group_len, prefers_leader }
+    }
+
+    /// Spreads all later calls. Going back to the leader would use up its allowance again.
+    pub(super) fn note_throttling(&mut self) {
+        self.was_throttled = true;
     }
 
     pub(super) fn end_call(&mut self, duration: Duration) {
@@ -105,6 +120,8 @@ mod tests {
         assert!(prefers_leader_after(1, 10 * FAST_CALL), "single slow calls change nothing");
         assert!(!prefers_leader_after(32, 2 * FAST_CALL));
         assert!(prefers_leader_after(32, FAST_CALL / 10));
+        demand.note_throttling();
+        assert!(!run(&mut demand, 1, now, Duration::ZERO).prefers_leader);
     }
 
     #[test]

@@ -36,7 +36,9 @@ use crate::methods::decode_reply;
 use crate::reply::Reply;
 use crate::request_id::RequestId;
 use crate::retry::CallKind;
+use crate::routing::balance::FirstChoice;
 
+const SIGN: &str = "Sign";
 /// A larger request of the AWS API travels alone. The largest plaintext and context still fit.
 const AWS_BYTES_MAX: usize = 16 * 1024;
 /// A request with one of these texts may be slow, and travels alone so that the node does not give
@@ -121,11 +123,13 @@ impl JoiningClient {
         request: AwsRequest,
     ) -> Result<Reply<AwsResponse>, ClientError> {
         let client = self.client.with_request_id(request_id);
-        if joinable_operation(&request).is_none() || request.encoded_len() > AWS_BYTES_MAX {
-            return client.call_aws(request).await;
-        }
+        let is_signature = match joinable_operation(&request) {
+            Some(operation) if request.encoded_len() <= AWS_BYTES_MAX => operation == SIGN,
+            _ => return client.call_aws(request).await,
+        };
         let started = Instant::now();
-        let reply = self.call(client, AWS_METHOD, request.encode_to_vec().into()).await?;
+        let message = request.encode_to_vec().into();
+        let reply = self.call(client, AWS_METHOD, is_signature, message).await?;
         decode_reply(CallKind::Write, started, reply)
     }
 
@@ -142,13 +146,14 @@ impl JoiningClient {
         if !is_joinable(method) || request.len() > PLAINTEXT_BYTES_MAX {
             return Err(request);
         }
-        Ok(self.call(self.client.clone(), method, request.into()))
+        Ok(self.call(self.client.clone(), method, method == SIGN, request.into()))
     }
 
     fn call(
         &self,
         mut client: Client,
         method: &'static str,
+        is_signature: bool,
         message: Bytes,
     ) -> BoxFuture<'_, EncodedReply> {
         async move {
@@ -158,7 +163,7 @@ impl JoiningClient {
             let running = first_certificate.map(|_| RunningCall::begin(&self.groups.demand));
             let Dispatch { group_len, prefers_leader } =
                 running.as_ref().map_or(Dispatch::ALONE, |running| running.dispatch);
-            client.prefers_leader = prefers_leader;
+            client.first_choice = prefers_leader.then_some(FirstChoice::Leader);
             client.turn = (group_len > 1).then(|| self.groups.departures.load(Ordering::Relaxed));
             let send = |endpoint: &Endpoint, channel: AttemptChannel, request: Request<Bytes>| {
                 // After a replacement, the certificate of `channel` is uncertain.
@@ -169,7 +174,7 @@ impl JoiningClient {
                 });
                 let node = client.endpoints().position(|known| known == endpoint);
                 let queue = node.map(|node| Arc::clone(&self.groups.queues[node]));
-                let attempt = Attempt { method, channel, request };
+                let attempt = Attempt { method, is_signature, channel, request };
                 async move {
                     match queue.zip(certificate) {
                         Some((queue, certificate)) => {
@@ -179,7 +184,19 @@ impl JoiningClient {
                     }
                 }
             };
-            client.call(CallKind::Write, message, send).await
+            match client.call(CallKind::Write, message.clone(), &send).await {
+                // Each node has its own rate limit, and a throttled call has had no effect.
+                Err(error) if prefers_leader && error.is_throttled() => {
+                    self.groups.demand.lock().note_throttling();
+                    let mut elsewhere = client.clone();
+                    elsewhere.first_choice = Some(FirstChoice::Follower);
+                    match elsewhere.has_first_choice() {
+                        true => elsewhere.call(CallKind::Write, message, &send).await,
+                        false => Err(error),
+                    }
+                }
+                result => result,
+            }
         }
         .boxed()
     }

@@ -27,8 +27,8 @@ use crate::limits::REQUEST_BYTES_MAX;
 const BATCH_PATH: &str = "/conclave.v1.Aws/CallJoined";
 /// The longest wait for a group to fill. It bounds what a drop of the load adds to a call.
 const WAIT_MAX: Duration = Duration::from_millis(3);
-/// After a node has lacked the method, calls travel alone for this long.
-const OLD_NODE_PAUSE: Duration = Duration::from_secs(10);
+/// After a node has lacked the method or refused to join a signature, such calls travel alone for this long.
+const JOINING_PAUSE: Duration = Duration::from_secs(10);
 /// The node's limit for a message of the service.
 const MESSAGE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 /// Covers the request id, the method and the framing of a call.
@@ -40,6 +40,7 @@ type AttemptResult = Result<Response<Bytes>, Status>;
 pub(super) struct Attempt {
     /// A method of `kms.proto`, or [`AWS_METHOD`].
     pub(super) method: &'static str,
+    pub(super) is_signature: bool,
     pub(super) channel: AttemptChannel,
     pub(super) request: Request<Bytes>,
 }
@@ -75,6 +76,7 @@ pub(super) struct NodeQueue {
     /// Counts the groups that have left this queue and the queues of the other nodes.
     departures: Arc<AtomicUsize>,
     joins_from: Mutex<Instant>,
+    joins_signatures_from: Mutex<Instant>,
 }
 
 struct Group {
@@ -98,7 +100,13 @@ enum Outcome {
 
 impl NodeQueue {
     pub(super) fn new(departures: Arc<AtomicUsize>) -> Self {
-        Self { group: Mutex::default(), departures, joins_from: Mutex::new(Instant::now()) }
+        let now = || Mutex::new(Instant::now());
+        Self {
+            group: Mutex::default(),
+            departures,
+            joins_from: now(),
+            joins_signatures_from: now(),
+        }
     }
 
     /// Returns what the node would have answered to the attempt alone.
@@ -108,7 +116,9 @@ impl NodeQueue {
         certificate: [u8; 32],
         group_len: usize,
     ) -> AttemptResult {
-        let is_paused = Instant::now() < *self.joins_from.lock();
+        let now = Instant::now();
+        let is_paused = now < *self.joins_from.lock()
+            || (attempt.is_signature && now < *self.joins_signatures_from.lock());
         if is_paused {
             self.departures.fetch_add(1, Ordering::Relaxed);
             return attempt.send_alone().await;
@@ -187,14 +197,16 @@ impl NodeQueue {
         match response.and_then(|response| decode_results(response.into_inner(), batch.len())) {
             Ok(results) => {
                 for (Waiter { attempt, outcome, .. }, result) in batch.into_iter().zip(results) {
-                    let _ = outcome.send(match may_be_unjoinable(&result) {
-                        true => Outcome::Returned(attempt),
-                        false => Outcome::Ended(to_attempt_result(result)),
-                    });
+                    if attempt.is_signature && may_be_unjoinable(&result) {
+                        *self.joins_signatures_from.lock() = Instant::now() + JOINING_PAUSE;
+                        let _ = outcome.send(Outcome::Returned(attempt));
+                    } else {
+                        let _ = outcome.send(Outcome::Ended(to_attempt_result(result)));
+                    }
                 }
             }
             Err(status) if status.code() == Code::Unimplemented => {
-                *self.joins_from.lock() = Instant::now() + OLD_NODE_PAUSE;
+                *self.joins_from.lock() = Instant::now() + JOINING_PAUSE;
                 return_attempts(batch);
             }
             // The node has throttled the batch unread, and may still admit some of its calls.
@@ -259,7 +271,8 @@ fn decode_results(message: Bytes, len: usize) -> Result<Vec<JoinedResult>, Statu
     }
 }
 
-/// An older node calls an operation invalid if it cannot join it. Without a revision, nothing has run.
+/// A node calls a joined signature invalid if the key is in a key store, and an older node always does.
+/// Without a revision, nothing has run.
 fn may_be_unjoinable(result: &JoinedResult) -> bool {
     let code = result.error.as_ref().map(|error| Code::from(error.code));
     code == Some(Code::InvalidArgument) && result.revision.is_empty()

@@ -75,13 +75,27 @@ pub(crate) fn order_nodes(distances: &[Option<Distance>], call: usize) -> Vec<us
     order
 }
 
-/// The number of a call that [`order_nodes`] sends to the leader. `None` if the leader is not near, or
-/// if several nodes seem to lead, as they do shortly after an election.
-pub(crate) fn find_leader_turn(distances: &[Option<Distance>]) -> Option<usize> {
-    let leads = |node: &usize| distances[*node].is_some_and(|it| !it.forwards);
-    let mut leaders = (0..distances.len()).filter(leads);
-    let leader = leaders.next().filter(|_| leaders.next().is_none())?;
-    near_nodes(distances).iter().position(|node| *node == leader)
+/// The kind of node at which a call should begin.
+#[derive(Clone, Copy)]
+pub(crate) enum FirstChoice {
+    Leader,
+    Follower,
+}
+
+impl FirstChoice {
+    /// The number of a call that [`order_nodes`] sends to such a node. `None` unless that node and the
+    /// leader are near, or if several nodes seem to lead, as they do shortly after an election.
+    pub(crate) fn find_turn(self, distances: &[Option<Distance>]) -> Option<usize> {
+        let leads = |node: &usize| distances[*node].is_some_and(|it| !it.forwards);
+        let mut leaders = (0..distances.len()).filter(leads);
+        let leader = leaders.next().filter(|_| leaders.next().is_none())?;
+        let near = near_nodes(distances);
+        let turn = near.iter().position(|node| *node == leader)?;
+        match self {
+            Self::Leader => Some(turn),
+            Self::Follower => (near.len() > 1).then_some(turn + 1),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -125,11 +139,17 @@ mod tests {
 
     #[test]
     fn only_a_near_and_certain_leader_is_preferred() {
-        let order = |nodes: &[_]| find_leader_turn(nodes).map(|turn| order_nodes(nodes, turn));
+        let order =
+            |nodes: &[_]| FirstChoice::Leader.find_turn(nodes).map(|turn| order_nodes(nodes, turn));
         assert_eq!(order(&[None, way(1, 1), way(1, 0), way(1, 1)]), Some(vec![2, 3, 1, 0]));
         assert_eq!(order(&[way(1, 42), way(40, 0)]), None);
         assert_eq!(order(&[way(1, 0), way(1, 0), way(1, 1)]), None);
         assert_eq!(order(&[None, way(1, 1), Health::new().distance()]), None);
+
+        let nodes = [way(1, 1), way(1, 1), way(1, 0)];
+        let follower = FirstChoice::Follower.find_turn(&nodes);
+        assert_eq!(follower.map(|turn| order_nodes(&nodes, turn)), Some(vec![0, 1, 2]));
+        assert_eq!(FirstChoice::Follower.find_turn(&[way(1, 0), way(40, 40)]), None);
     }
 
     #[test]

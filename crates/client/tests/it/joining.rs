@@ -214,7 +214,7 @@ async fn an_older_node_gets_single_calls_that_are_no_retries() {
 }
 
 #[tokio::test]
-async fn a_call_that_an_older_node_cannot_join_travels_alone() {
+async fn signatures_travel_alone_once_a_node_has_refused_to_join_one() {
     let scene = Scene::busy(|_| {
         let (code, name) = (Code::InvalidArgument.into(), "ValidationException".to_owned());
         let error = Some(BatchError { code, name, ..Default::default() });
@@ -223,8 +223,14 @@ async fn a_call_that_an_older_node_cannot_join_travels_alone() {
         ScriptedResponse::of(&JoinedResponse { results: vec![refusal, audited] })
     })
     .await;
-    assert_eq!(scene.encrypt(&["a", "b"]).await, ["a", "ValidationException"]);
-    assert_eq!(scene.take_received(), ["a", "a+b"]);
+    let sign = async |ids: [&str; 2]| {
+        let replies = join_all(ids.map(|id| scene.call(id, request("Sign", id)))).await;
+        Vec::from_iter(replies.into_iter().map(describe))
+    };
+    assert_eq!(sign(["a", "b"]).await, ["a", "ValidationException"]);
+    assert_eq!(sign(["c", "d"]).await, ["c", "d"]);
+    assert_eq!(scene.encrypt(&["e", "f"]).await, ["ValidationException"; 2]);
+    assert_eq!(scene.take_received(), ["a", "a+b", "c", "d", "e+f"]);
 }
 
 #[tokio::test]

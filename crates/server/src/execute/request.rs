@@ -22,7 +22,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use conclave_api::ExecutedRequest;
-use conclave_api::error::{ErrorKind, RequestError, internal, outcome_unknown, unavailable};
+use conclave_api::error::{
+    ErrorKind, RequestError, internal, invalid, outcome_unknown, unavailable,
+};
 use conclave_kms::key_stores::StoreQuestion;
 use conclave_kms::links::LinkQuestion;
 use conclave_kms::{Action, Caller, Decision, Plan, Refusal, Request, Response};
@@ -165,6 +167,11 @@ async fn admit_and_commit(
         // The request keeps the answer, and so asks only once.
         match question {
             Question::Link(question) => (node.hooks.ask_link)(node, &hosted, question).await,
+            // A slow device would hold up the call's neighbours, and sign twice if the call is given up.
+            // Only agents that join signatures send such a call again, so other operations stay joined.
+            Question::Store(_) if arrival != Arrival::Alone && request.action() == Action::Sign => {
+                return Err(invalid("a key of a key store signs only in a single call"));
+            }
             Question::Store(question) => {
                 let holder = hosted.accounts.holder_of(caller);
                 // Boxed to keep the future of each request small.

@@ -22,7 +22,7 @@ def timed(call, **arguments):
 
 def the_added_latency_is_measured():
     key = make_key()["Arn"]
-    # Every way uses all three nodes in turn, as the agent does.
+    # Every way uses all three nodes in turn.
     sigv4 = [SIGV4.client(endpoint_url=endpoint) for endpoint in os.environ["CONCLAVE_SIGV4_ENDPOINTS"].split(",")]
     ways = {"certificate": NODES, "SigV4": sigv4, "agent": [AGENT.client()] * 3}
     seconds = {name: [] for name in ways}

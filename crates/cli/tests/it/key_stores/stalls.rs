@@ -2,15 +2,20 @@
 
 use std::fs;
 
+use conclave_client::{JoiningClient, RequestId};
 use conclave_hsm_faults::control::{Control, Faults};
 use conclave_hsm_faults::softhsm;
+use conclave_proto::v1::AwsRequest;
+use futures::future::try_join_all;
 
 use super::pipe_at;
 use crate::harness::key_store::DevStore;
 use crate::harness::shell::assert_contains;
-use crate::harness::{Cluster, LONG, conclave, run, wait_for};
+use crate::harness::{Cluster, LONG, conclave, load, run, wait_for};
 
 const ENCRYPT: &str = "encrypt hsm-example";
+const CREATE_SIGNING_KEY: &str =
+    "key create --alias ca --hsm main --hsm-key ca --spec ECC_NIST_P256 --usage SIGN_VERIFY";
 
 fn start() -> (Cluster, Control) {
     let mut cluster = Cluster::start_with(1, &["--key-store", "--seal", "file"]);
@@ -20,6 +25,20 @@ fn start() -> (Cluster, Control) {
     cluster.open_all(&["n1"]);
     run(&mut cluster.command("hsm connect main", &[]));
     (cluster, control)
+}
+
+fn create_pair(cluster: &Cluster) {
+    let store = DevStore::of(cluster);
+    let mut pair = conclave();
+    pair.args(
+        "hsm create-key --token-label key-store --label main.ca --spec ECC_NIST_P256".split(' '),
+    );
+    pair.arg("--module").arg(softhsm::module());
+    pair.arg("--pin-file").arg(cluster.dir.path().join("key-store/pin"));
+    run(pair.env("SOFTHSM2_CONF", store.tokens().configuration()));
+    run(cluster
+        .command("hsm connect main --pin-file", &[])
+        .arg(cluster.dir.path().join("key-store/pin")));
 }
 
 /// The processes of the node's key stores.
@@ -66,21 +85,12 @@ fn a_node_only_finds_objects_and_signs_and_its_process_ends_with_the_seal() {
     let store = DevStore::of(&cluster);
     store.create_secret("main.next");
     store.create_secret("main.own");
-    let mut pair = conclave();
-    pair.args(
-        "hsm create-key --token-label key-store --label main.ca --spec ECC_NIST_P256".split(' '),
-    );
-    pair.arg("--module").arg(softhsm::module());
-    pair.arg("--pin-file").arg(cluster.dir.path().join("key-store/pin"));
-    run(pair.env("SOFTHSM2_CONF", store.tokens().configuration()));
-    run(cluster
-        .command("hsm connect main --pin-file", &[])
-        .arg(cluster.dir.path().join("key-store/pin")));
+    create_pair(&cluster);
     for line in [
         "hsm connect main --hsm-key next",
         "key rotate hsm-example",
         "key create --alias own --hsm main --hsm-key own",
-        "key create --alias ca --hsm main --hsm-key ca --spec ECC_NIST_P256 --usage SIGN_VERIFY",
+        CREATE_SIGNING_KEY,
     ] {
         run(&mut cluster.command(line, &[]));
     }
@@ -97,4 +107,40 @@ fn a_node_only_finds_objects_and_signs_and_its_process_ends_with_the_seal() {
         let expected = usize::from(line.starts_with("hsm connect"));
         wait_for(line, LONG, || (store_processes(&cluster) == expected).then_some(()));
     }
+}
+
+/// A node gives up a joined call that lags behind its neighbours, and the agent repeats it.
+#[test]
+#[ignore = "long: restarts a node, and waits for its probes"]
+fn a_slow_pair_signs_only_once_for_a_busy_agent() {
+    if !softhsm::ready() {
+        return;
+    }
+    let (cluster, control) = start();
+    create_pair(&cluster);
+    run(&mut cluster.command(CREATE_SIGNING_KEY, &[]));
+    run(&mut cluster.command("key create --alias plain", &[]));
+    // A signature takes several calls, because the first asks for the length.
+    let [first, before] = [(); 2].map(|()| {
+        pipe_at(&cluster, "n1", "key sign ca --algorithm ECDSA_SHA_256", b"x").unwrap();
+        control.count("C_Sign")
+    });
+    control.set(&Faults { delay_ms: 400, ..Faults::on("C_Sign") });
+
+    let sign = r#"{"KeyId":"alias/ca","Message":"eA==","SigningAlgorithm":"ECDSA_SHA_256"}"#;
+    let encrypt = r#"{"KeyId":"alias/plain","Plaintext":"eA=="}"#;
+    let mut calls = vec![("Encrypt", encrypt); 62];
+    calls.insert(40, ("Sign", sign));
+    calls.insert(50, ("Sign", sign));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let agent = JoiningClient::new(load::client(&cluster, 0, LONG));
+        let replies = calls.iter().map(|(operation, body)| {
+            let target = format!("TrentService.{operation}");
+            let request = AwsRequest { target, body: (*body).into(), ..Default::default() };
+            agent.call_aws(RequestId::random(), request)
+        });
+        try_join_all(replies).await.unwrap();
+    });
+    assert_eq!(control.count("C_Sign") - before, 2 * (before - first));
 }
