@@ -43,7 +43,7 @@ use crate::tasks::{Job, JobFailure};
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after each step, as a multiple of the step's duration.
-const PAUSE_FACTOR: u32 = 3;
+const PAUSE_FACTOR: u32 = 4;
 /// The txns of a step travel together, because most of a commit's time is a wait for the quorum.
 const PAGES_PER_STEP: usize = 8;
 /// The bounds prevent a busy loop, and a long sleep after a single slow commit.
@@ -177,7 +177,8 @@ fn read_page(hosted: &HostedDomain, scan: &RecordScan) -> Result<ScanPage, Reque
     scan.read_page(&hosted.replica.view()).map_err(reencryption_failed)
 }
 
-/// Returns the scan after the next pages. After a failure, reading them again finds what is left.
+/// Returns the scan after the next pages, unless all of them fail. A page fails if a request changes
+/// one of its records, and the next count then finds the others again.
 async fn reencrypt_pages(
     hosted: &Arc<HostedDomain>,
     mut scan: RecordScan,
@@ -190,8 +191,8 @@ async fn reencrypt_pages(
     }
     pages.retain(|stale| !stale.is_empty());
     let commits: Vec<_> = pages.iter().map(|stale| reencrypt_records(hosted, stale)).collect();
-    join_all(commits).await.into_iter().collect::<Result<(), _>>()?;
-    Ok(scan)
+    let any_committed = join_all(commits).await.into_iter().reduce(Result::or);
+    any_committed.unwrap_or(Ok(())).map(|()| scan)
 }
 
 /// Re-encrypts records in a single txn. A concurrent change of any record aborts the whole txn.

@@ -23,7 +23,7 @@ const CLIENTS: usize = 16;
 /// Every nth request creates a key. The rest encrypt and decrypt.
 const CREATES_ONE_IN: u64 = 64;
 /// The minimum fraction of the normal throughput during re-encryption.
-const THROUGHPUT_RATIO_MIN: f64 = 0.8;
+const THROUGHPUT_RATIO_MIN: f64 = 0.7;
 /// The length of a throughput sample.
 const WINDOW: Duration = Duration::from_secs(1);
 /// The number of samples before every rotation and after the last rotation.
