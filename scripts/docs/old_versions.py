@@ -20,7 +20,12 @@ HISTORY_PAGES = (
 # Data of every release must stay readable, so its specification and its samples say which release wrote what.
 FORMAT_PAGES = ("docs/formats.md", "docs/vectors/*", "docs/examples/reader/*", "crates/cli/tests/releases/*/*")
 # These repeat the comments of the code, which say what a call, a flag or a key requires.
-GENERATED_PAGES = ("docs/api.md", "docs/reference/commands.md", "docs/condition-keys.md")
+GENERATED_PAGES = (
+    "docs/api.md",
+    "docs/reference/commands.md",
+    "docs/reference/secret-files.md",
+    "docs/condition-keys.md",
+)
 
 MEASURED = re.compile(r"<!-- measured.*?<!-- end of measured -->", re.DOTALL)
 LINK_ADDRESS = re.compile(r"\]\([^)]*\)")

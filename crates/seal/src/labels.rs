@@ -77,7 +77,10 @@
 //! The input of the name HMAC begins with the bytes 0,0,0,16, unlike any label. So the HMAC and a
 //! derivation can safely share the index key.
 
-#![expect(clippy::disallowed_methods, reason = "derives the coefficients of a dealing")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "derives the coefficients that split a key into shares"
+)]
 
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::secret::{Key, Secret};

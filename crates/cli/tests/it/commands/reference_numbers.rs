@@ -167,6 +167,7 @@ credentials share #. => transport/src/permits.rs self.connections.# }
 "#;
 
 const FORMATS: &str = r#"
+After # labels => kms/src/operations/keys/erase_key.rs LABELS_MAX
 segments of #, filled => replica/src/log/format SEGMENT_BYTES
 sectors of # bytes => replica/src SECTOR
 pages of # sectors => replica/src PAGE_SECTORS
