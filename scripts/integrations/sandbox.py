@@ -55,6 +55,7 @@ def run(
         "PATH": f"{folder}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}",
         "PYTHONPATH": os.environ["PYTHONPATH"],
         "PYTHONPYCACHEPREFIX": os.environ["PYTHONPYCACHEPREFIX"],
+        "CONCLAVE_PLANTED_BUG": os.environ.get("CONCLAVE_PLANTED_BUG", ""),
     }
     command = [*unshare, sys.executable, "-Pu", "-m", __name__, module]
     subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, timeout=secs_max, check=True)
