@@ -440,6 +440,7 @@ BENCHMARKS = {
     "measure/compare": "compare_with_peers --rounds 5 --seconds 4",
     "measure/cost": 'scripts/benchmarks/cost "$CONCLAVE_BIN" --rounds 3 --seconds 5',
     "measure/batches": 'scripts/benchmarks/cost "$CONCLAVE_BIN" --rounds 3 --seconds 5 --clients 1,4 -- --batch 1000',
+    "measure/limits": 'scripts/benchmarks/cost "$CONCLAVE_BIN" --limits --rounds 11 --seconds 5',
     "measure/nodes": "scripts/growth nodes",
     "measure/keys": "scripts/growth keys",
 }
