@@ -8,8 +8,8 @@
 //! 3. At the size of each expectation, the computed hash must equal the expected hash.
 //! 4. The final *checkpoint* must have a valid signature, and the computed size and hashes.
 //!
-//! A *history* is a series of exports. Each export must begin within the previous export or at its
-//! end, and must contain the root and the head of the previous checkpoint like expectations.
+//! A *history* is a series of exports. Each export must begin at or before the end of the previous
+//! one, and must contain the root and the head of the previous checkpoint like expectations.
 //! So only the last export needs the auditor's key, and earlier ones may have a key that was replaced.
 //!
 //! A successful verification proves that the export contains all entries up to the checkpoint, as

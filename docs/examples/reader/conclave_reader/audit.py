@@ -107,7 +107,7 @@ def verify_export(
     if previous:
         require((export.origin, export.domain_id) == (previous.origin, previous.domain_id), "it has another domain")
         end = previous.checkpoint.size
-        continues = previous.first <= export.first <= end <= checkpoint.size
+        continues = export.first <= end <= checkpoint.size
         require(continues, f"it does not continue the export before it at entry {end}")
     return export
 

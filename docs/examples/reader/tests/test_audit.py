@@ -193,6 +193,8 @@ class HistoryTest(TestCase):
         earlier = self.part(0, 10, Signer())
         for first in (0, 7, 10):
             self.assertEqual(verify_history([earlier, self.part(first, len(HASHES))], AUDIT_KEY).first, 0)
+        whole, later = self.part(0, len(HASHES)), self.part(10, len(HASHES))
+        self.assertEqual(verify_history([earlier, later, whole], AUDIT_KEY).first, 0)
         with self.refused("does not continue .* at entry 10"):
             verify_history([earlier, self.part(11, len(HASHES))], AUDIT_KEY)
 

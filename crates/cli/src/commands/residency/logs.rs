@@ -68,6 +68,26 @@ struct LogReader {
     archive: Option<Arc<Archive>>,
     /// Where the cluster continues the archive.
     archive_end: Option<Head>,
+    /// The entry after the newest gap in the exports, or 0.
+    unbroken_from: u64,
+}
+
+impl LogReader {
+    /// The reports take each entry once and in order, so they would ignore one that fills a gap.
+    fn check_order(&mut self, header: &Header, path: &Path) -> Result<(), CliError> {
+        let first = header.start.size;
+        if first < self.unbroken_from {
+            return Err(CliError::Usage(printable(&format!(
+                "{} begins at entry {first}, but follows an export that begins at entry {}; give the exports oldest first",
+                path.display(),
+                self.unbroken_from
+            ))));
+        }
+        if first > self.reader.verifier.end().map_or(0, |end| end.size) {
+            self.unbroken_from = first;
+        }
+        Ok(())
+    }
 }
 
 impl LogReaders {
@@ -93,6 +113,7 @@ impl LogReaders {
             summarized: 0,
             archive: None,
             archive_end: None,
+            unbroken_from: 0,
             reader: HistoryReader::new(Verifier::new(Some(key.clone()), expected).with_gaps()),
             log: DomainLog {
                 name: domain_name(key).to_owned(),
@@ -141,6 +162,7 @@ impl LogReaders {
                 };
                 if let Line::Header(header) = &line {
                     current = self.select(header, path)?;
+                    self.0[current].check_order(header, path)?;
                 }
                 if current == 0 {
                     visit(HistoryPart::Line(&line, None));

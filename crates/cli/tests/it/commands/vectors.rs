@@ -5,6 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use conclave_audit::Verifier;
+use conclave_audit::export::{Header, Line};
 use conclave_backup::{Chain, Location, Repository};
 use conclave_crypto::{Key, Secret, sha256};
 use conclave_envelope::Decryptor;
@@ -98,6 +100,29 @@ fn each_share_helps_to_restore_the_key_and_the_version_in_the_journal() {
         assert_eq!(journal["new_versions"], 1, "{journal}");
         assert_eq!(journal["problems"], json!([]), "{journal}");
     }
+}
+
+/// Anybody can cut all entries off an export, and it still verifies.
+#[test]
+fn an_export_without_entries_hides_none_from_a_report() {
+    let vectors = Vectors::read();
+    let whole = fs::read(vectors.export_file()).unwrap();
+    let mut verifier = Verifier::new(Some(vectors.audit_key.parse().unwrap()), Vec::new());
+    verifier.push(&whole).unwrap();
+    let start = verifier.finish().unwrap().end;
+    let lines = Vec::from_iter(whole.split_inclusive(|byte| *byte == b'\n'));
+    let Ok(Line::Header(header)) = Line::parse(lines[0]) else { panic!("no header") };
+    let header = Line::Header(Header { start, ..header }).encode();
+    let empty = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&empty, [&header, *lines.last().unwrap()].concat()).unwrap();
+
+    let report = |files: [PathBuf; 2]| {
+        vectors.command("residency report --offline --history").args(files).output().unwrap()
+    };
+    let in_order = report([vectors.export_file(), empty.path().into()]);
+    assert!(in_order.status.success(), "{in_order:?}");
+    let refused = report([empty.path().into(), vectors.export_file()]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("oldest first"), "{refused:?}");
 }
 
 #[test]
