@@ -59,7 +59,7 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 pub struct ClientConfig {
     /// The API addresses of the nodes, at least one.
     pub endpoints: Vec<Endpoint>,
-    /// The domain that the nodes must prove to belong to. With `None`, a thief with the TLS key of
+    /// The domain that the nodes must prove to belong to. With `None`, an attacker with the TLS key of
     /// any node can answer, and the client may go back to an old group after a promotion.
     pub domain: Option<DomainId>,
     /// The cluster's CA and the client certificate.

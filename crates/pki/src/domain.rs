@@ -1,7 +1,7 @@
 //! Domain proofs, by which clients and nodes recognize an open node of their domain.
 //!
 //! A *domain* is one Raft group with its keys. An *open* node holds the domain's keys in memory,
-//! and a *sealed* node does not. A certificate cannot show the difference, and a thief can copy a
+//! and a *sealed* node does not. A certificate cannot show the difference, and an attacker can copy a
 //! TLS key from a node's disk.
 //!
 //! All open nodes of a domain hold the *identity key* (Ed25519), and the domain id is a hash of the
@@ -306,7 +306,7 @@ mod tests {
         for known in [&first, &second, &third] {
             assert_eq!(known.domain().verify_proof(&proof(&third, 3, 7), &message), Ok(()));
         }
-        // A thief of the first key can sign a new key, and can present public keys without having
+        // An attacker with the first key can sign a new key, and can present public keys without having
         // the private keys.
         let stolen = keys(&[1, 9]);
         assert_eq!(first.domain().verify_proof(&proof(&stolen, 9, 7), &message), Ok(()));

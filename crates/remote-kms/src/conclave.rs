@@ -192,7 +192,7 @@ async fn load_tls(purpose: Purpose, settings: &ConclaveSettings) -> Result<TlsMa
         Purpose::Seal => "the seal",
         Purpose::KeyStore => "the key store",
     };
-    // A node's certificate is refused: the thief of a node's TLS key and disk must get no share.
+    // A node's certificate is refused: the attacker with a node's TLS key and disk must get no share.
     let files = settings.tls.clone();
     blocking(&settings.tls.cert, move || {
         TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())

@@ -121,7 +121,7 @@ impl ShareRequest {
 /// The releasing side of the exchange.
 ///
 /// The releaser stores no nonces: a nonce contains a timestamp and a MAC. With one stored nonce per
-/// requester, a thief of the requester's TLS key could block the exchange by requesting new nonces
+/// requester, an attacker with the requester's TLS key could block the exchange by requesting new nonces
 /// again and again. A replayed request is harmless, because the response is encrypted to a key that
 /// only the first sender has.
 #[derive(Debug)]

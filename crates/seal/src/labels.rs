@@ -114,7 +114,7 @@ pub(crate) fn share_signing_key(
 }
 
 /// The secret that protects a holder's disk keys: the MAC keys of its Raft log and snapshot. The
-/// secret derives from the root key and not from the share, because a thief with access to the
+/// secret derives from the root key and not from the share, because an attacker with access to the
 /// holder's HSM has the share.
 pub(crate) fn disk_secret(root: &Key, domain: DomainId, epoch: EpochNumber, holder: RaftId) -> Key {
     let label: &[u8] = b"conclave/disk-secret/v1";

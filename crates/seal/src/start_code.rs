@@ -281,7 +281,7 @@ impl ReplyKey {
     }
 
     /// Appends an authentication tag to the message of the error `name`. Operators act on error
-    /// messages, and a thief of the node's TLS key can send any error.
+    /// messages, and an attacker with the node's TLS key can send any error.
     pub fn tag_error(&self, name: &str, message: &str, entropy: &mut dyn Entropy) -> String {
         let tag = aead::encrypt(&self.0, entropy, &labels::error_aad(name, message), &[]);
         format!("{message} {}", hex::encode(tag))

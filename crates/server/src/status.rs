@@ -1,6 +1,6 @@
 //! The data for `conclave status`: the status of this node and of all reachable members.
 //!
-//! The called node asks each member for its `local_status`. A thief of a TLS key could answer in a
+//! The called node asks each member for its `local_status`. An attacker with a TLS key could answer in a
 //! member's place, so an open node trusts a report only with a proof of the root key.
 
 use std::sync::Arc;
@@ -403,7 +403,7 @@ pub(crate) async fn fetch_member_status(
         (report.raft_id, report.records_to_reencrypt) = (member.raft_id, None);
         report.clock_held_ms = 0;
         report.cluster_time_ms = 0;
-        // A thief of the member's TLS key can write these texts.
+        // An attacker with the member's TLS key can write these texts.
         report.findings.clear();
         report.followers.clear();
         report.end_dates.retain(|date| date.link.is_empty());

@@ -2,7 +2,7 @@
 //! for clients with a certificate, the optional SigV4 listener for clients with an access key, and
 //! the peer service for other nodes.
 //!
-//! A certificate shows only that the sender has a TLS key, which a thief can copy from a disk. A
+//! A certificate shows only that the sender has a TLS key, which an attacker can copy from a disk. A
 //! *proof* shows that a node is *open*: the node holds the secret keys of its *domain* (Raft group)
 //! in memory. The transport treats proofs as opaque. After the TLS handshake, a connection calls
 //! `domain_proof` if the client asks for a proof, then `exchange_proofs` and `accepts`, and then

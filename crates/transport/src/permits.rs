@@ -138,8 +138,8 @@ impl Permits {
 impl ConnectionPermit {
     /// Upgrades the permit after the handshake. Returns false if a quota is exhausted by now.
     ///
-    /// If `name` already has `per_name` connections, the oldest unproven connection is evicted: a
-    /// thief of the TLS key must not lock out the real node.
+    /// If `name` already has `per_name` connections, the oldest unproven connection is evicted: an
+    /// attacker with the TLS key must not lock out the real node.
     pub(crate) fn accept(&mut self, name: &str, per_name: usize) -> bool {
         let mut counts = self.permits.counts();
         let quota = self.permits.quota;

@@ -40,7 +40,7 @@ pub struct Profile {
     pub(crate) timeouts: Timeouts,
 }
 
-/// Connections per node name. Without the limit, a thief with one node's TLS key and many addresses
+/// Connections per node name. Without the limit, an attacker with one node's TLS key and many addresses
 /// could fill the listener and lock out the other nodes.
 pub(crate) const CONNECTIONS_PER_NODE_MAX: usize = 64;
 
@@ -53,7 +53,7 @@ pub const API_PROFILE: Profile = Profile {
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
     send_buffer: 128 * 1024,
-    // Without a proof, a node may only read the status. The low limit keeps a thief with a node's
+    // Without a proof, a node may only read the status. The low limit keeps an attacker with a node's
     // TLS key from filling the memory with requests.
     node_streams_max: 4,
     timeouts: Timeouts { head: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },

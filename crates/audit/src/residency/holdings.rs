@@ -50,7 +50,7 @@ pub enum Cause {
     Unexplained,
     /// `drill restore` opened a backup on the caller's machine.
     RestoreDrill,
-    /// Stands for the thief of the node.
+    /// Stands for an attacker who has stolen the node.
     Theft,
     /// Stands for all machines that joined in the entries that a recovery has lost.
     LostEntries,

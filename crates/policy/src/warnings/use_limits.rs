@@ -1,4 +1,4 @@
-//! Warnings about limits that a thief can evade, or turn against others.
+//! Warnings about limits that an attacker can evade, or turn against others.
 
 use super::findings::{Findings, name_of};
 use crate::condition_key::ConditionKey;

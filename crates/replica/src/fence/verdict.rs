@@ -41,7 +41,7 @@ pub enum PeerReport {
     /// No answer in time.
     Silent,
     /// An answer without a proof of the root key, as from a sealed node. Counts as silent, because
-    /// a thief of the member's TLS key must neither block nor justify a promotion.
+    /// an attacker with the member's TLS key must neither block nor justify a promotion.
     Unproven {
         /// The claimed end of the log, if any.
         log: Option<LogPosition>,

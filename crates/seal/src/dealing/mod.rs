@@ -247,8 +247,8 @@ impl Dealing {
             return Err(DealingError::Stranded { member });
         }
         let mut inputs = self.records.clone();
-        // Request a new domain key if an outsider may know the current key: the thief of a node, a
-        // member that leaves, or a thief with enough shares for the old, lower threshold.
+        // Request a new domain key if an outsider may know the current key: the attacker with a node, a
+        // member that leaves, or an attacker with enough shares for the old, lower threshold.
         let before = &inputs.epochs.complete;
         let leaves = before.holders.iter().any(|holder| epoch.holder(holder.raft_id).is_none());
         let threshold_grows = before.threshold < epoch.threshold;

@@ -3,7 +3,7 @@
 //!
 //! The content is opaque here, and is bound to the target key. Tokens are encrypted under the
 //! *domain key*, which also encrypts the replicated records. The server stores no tokens, so tokens
-//! are never re-encrypted. A rotation of the domain key invalidates all tokens, because a thief of
+//! are never re-encrypted. A rotation of the domain key invalidates all tokens, because an attacker with
 //! the old domain key could read key material that is imported with an old token.
 
 use conclave_crypto::aead;

@@ -1,8 +1,8 @@
 //! Decides whether a process may get the root key. The caller has authenticated the process by its
 //! start code, and checks the operators' approvals against the time in the verdict.
 //!
-//! The rules prevent a second use of approvals and join tokens. For example, a thief copies the
-//! join token of n4, and presents the token after n4 has joined or has been removed. The thief's
+//! The rules prevent a second use of approvals and join tokens. For example, an attacker copies the
+//! join token of n4, and presents the token after n4 has joined or has been removed. The attacker's
 //! enrolment key derives from the token, and the roster already lists that key.
 
 use conclave_proto::peer::NodeDescription;
@@ -127,7 +127,7 @@ pub fn check_admission(
             return Err(Refusal::MemberOpen(name()));
         }
     }
-    // The Raft id in the description proves nothing: a thief with the token may claim to be the
+    // The Raft id in the description proves nothing: an attacker with the token may claim to be the
     // member.
     if records.roster.has_removed_key(&description.enrolment_key)
         || records.roster.voters().iter().any(|member| has_same_disk(member, description))

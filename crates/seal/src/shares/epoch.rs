@@ -29,7 +29,7 @@ pub struct HolderSecrets {
     /// The holder's share of the root key.
     pub share: Share,
     /// The secret that encrypts the holder's disk keys (the MAC keys of its log and snapshot).
-    /// The secret derives from the root key and is never stored, because a thief with a node's
+    /// The secret derives from the root key and is never stored, because an attacker with a node's
     /// share must not be able to forge the node's disk.
     pub disk_secret: Key,
     /// The root key, which stays in memory.

@@ -62,7 +62,7 @@ pub struct ShareEpochs<D = ShareEpoch> {
     /// A later dealing that still lacks acknowledgements.
     pub pending: Option<D>,
     /// Whether the domain key, which encrypts the records, must be rotated as soon as no dealing is
-    /// pending. A removed node, former operators or a thief with enough old shares may know the
+    /// pending. A removed node, former operators or an attacker with enough old shares may know the
     /// key.
     pub domain_key_due: bool,
 }

@@ -141,11 +141,11 @@ pub struct StoredShare {
     /// was abandoned.
     pub log_index: u64,
     /// Whether the dealing follows the theft of a node. A member that missed the dealing gets no
-    /// share later, because the thief may have forged the member records.
+    /// share later, because the attacker may have forged the member records.
     pub after_theft: bool,
     /// The keys of the MACs on the disk, encrypted with the disk secret.
     disk_keys: Vec<u8>,
-    /// A MAC that binds the plan to the share. A thief may be able to sign a different plan, but
+    /// A MAC that binds the plan to the share. An attacker may be able to sign a different plan, but
     /// lacks the share.
     plan_mac: Vec<u8>,
 }
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
     use crate::{IdentityKey, OperatorGeneration, OperatorKey, OperatorSplit, RecoveryKind};
 
-    /// A thief with access to a node's HSM has the share, but must not be able to forge the disk.
+    /// An attacker with access to a node's HSM has the share, but must not be able to forge the disk.
     #[test]
     fn a_share_alone_opens_no_disk_key() {
         let entropy = &mut SeededEntropy::from_number(1);

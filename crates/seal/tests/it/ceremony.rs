@@ -107,7 +107,7 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     assert!(node.own_share(EpochNumber(3)).is_none());
 }
 
-/// The thief of the old root key may isolate a node and forge the node's records.
+/// The attacker with the old root key may isolate a node and forge the node's records.
 #[test]
 fn after_a_theft_older_root_keys_do_not_count_once_the_new_one_came() {
     let mut fixture = TestDomain::new(3, 1, 1);

@@ -83,7 +83,7 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     assert!(matches!(Keyring::open(&old_root, &fixture.store), Err(KeyringError::OtherRoot)));
 }
 
-/// The thief has collected a majority of the shares of a replaced dealing.
+/// The attacker has collected a majority of the shares of a replaced dealing.
 #[test]
 fn keys_of_yesterday_open_no_door() {
     let mut fixture = TestDomain::new(3, 1, 1);
@@ -115,7 +115,7 @@ fn a_proof_for_a_client_is_no_proof_for_a_peer() {
     assert!(domain.verify_proof(&proof, &member_proof(&binding)).is_err());
 }
 
-/// A thief read the memory of node 3, which is then removed as compromised, and steals all later disks.
+/// An attacker read the memory of node 3, which is then removed as compromised, and steals all later disks.
 #[test]
 fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     let fixture = TestDomain::new(3, 2, 3);
@@ -147,7 +147,7 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     }
 }
 
-/// The thief has the operator key from before `operator deal`, all keys under that key, and every
+/// The attacker has the operator key from before `operator deal`, all keys under that key, and every
 /// later disk.
 #[test]
 fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
@@ -201,14 +201,14 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     assert!(known.reload_if_changed(&store).unwrap().is_none());
 }
 
-/// The thief runs a member until it is removed. Then honest members deal a new root key and a new domain key.
+/// The attacker runs a member until it is removed. Then honest members deal a new root key and a new domain key.
 #[test]
 fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let fixture = TestDomain::new(3, 2, 3);
     let mut node = fixture.node(1);
     let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let entropy = &mut SeededEntropy::from_number(13);
-    // New root keys would be encrypted to the thief.
+    // New root keys would be encrypted to the attacker.
     let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
     changed.operator.recovery =
         RecoveryPublicKey::X25519(HpkePrivateKey::generate(entropy).public());

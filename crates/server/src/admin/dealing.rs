@@ -86,7 +86,7 @@ pub(crate) struct DealingChange {
 /// The additional parts of a dealing after a theft.
 pub(crate) struct TheftDealing {
     /// The in-memory keys of the authenticated processes. The deliveries are encrypted to these
-    /// keys instead of the enrolment keys, which a thief may have copied from a disk.
+    /// keys instead of the enrolment keys, which an attacker may have copied from a disk.
     pub(crate) start_keys: StartKeysByMember,
     pub(crate) operators: NewOperators,
 }

@@ -79,7 +79,7 @@ async fn find_obstacle(
     } else {
         match fetch_member_status(node, hosted, member).await {
             Some((report, true)) => report.feature_level,
-            // A thief of the member's TLS key could report any level.
+            // An attacker with the member's TLS key could report any level.
             Some((_, false)) => return Some(format!("{name} is not open")),
             None => return Some(format!("{name} does not answer")),
         }

@@ -128,7 +128,7 @@ async fn find_unconfirmed(
     Ok(join_all(calls).await.into_iter().flatten().collect())
 }
 
-/// Only an open member can confirm, because the thief of a TLS key could answer for any other.
+/// Only an open member can confirm, because the attacker with a TLS key could answer for any other.
 async fn confirm(node: &Node, hosted: &HostedDomain, member: &Member, index: u64) -> bool {
     let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
     let Ok(mut client) = node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open)

@@ -135,7 +135,7 @@ impl AutoSeals {
         self.key_source.as_ref().ok_or_else(|| AutoSealError::KeyFile(NO_KEY_FILE.to_owned()))
     }
 
-    /// Whether a thief of the data disk would also get the credentials for `kms`.
+    /// Whether an attacker with the data disk would also get the credentials for `kms`.
     pub(crate) fn has_secret_on_data_disk(&self, kms: &RemoteKms) -> bool {
         kms.settings()
             .secret_file()

@@ -231,7 +231,7 @@ pub(crate) async fn add_node_with_token(
     let start_code = find_start_code(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };
     if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
-        // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
+        // Throttle only refusals, so an attacker with the TLS key cannot lock out the node with the
         // approvals.
         check_rate(node, &node.throttles.unseal, &format!("node/{name}"))?;
         procedure.reach(Phase::Authorized);
@@ -239,7 +239,7 @@ pub(crate) async fn add_node_with_token(
         return Err(permission_denied(error.message));
     }
     // An admission blocks all other membership changes, so the new node must respond first. The
-    // guard limits a thief with approvals and a TLS key to a single place in the queue.
+    // guard limits an attacker with approvals and a TLS key to a single place in the queue.
     let _join_guard = JoinGuard::try_acquire(&node.membership.joining, name)
         .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
     procedure.is_approved = true;

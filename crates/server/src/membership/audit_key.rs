@@ -1,6 +1,6 @@
 //! Replaces the key that signs the audit log, as the last step of new operator shares.
 //!
-//! The old key does not vouch for the new one, because a thief may have it. The share holders get
+//! The old key does not vouch for the new one, because an attacker may have it. The share holders get
 //! the new key through the channel of the start key, and pass it on to the auditors.
 
 use std::time::Instant;
@@ -47,7 +47,7 @@ impl AdminProcedure<'_> {
         });
         let (public_half, secret) =
             generated.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        // A thief may have spoilt the old record, so the name does not come from there.
+        // An attacker may have spoilt the old record, so the name does not come from there.
         let origin = conclave_audit::Origin::new(self.node.cluster.as_ref(), &hosted.domain_name());
         let origin = origin.map_err(|error| internal(error.to_string()))?;
         let key = VerifierKey::new(origin.as_str(), public_half);

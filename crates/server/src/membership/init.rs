@@ -212,7 +212,7 @@ pub(crate) async fn commit_init(
             .await
             .map_err(|error| member_failed(member, &unverified_reason(&error)))?;
     }
-    // Do not use the node's own root keys: a thief of the start code may have given this empty node
+    // Do not use the node's own root keys: an attacker with the start code may have given this empty node
     // a root key.
     let dialer = node.dialer.with_root(keyring.root_epoch(), keyring.root().duplicate());
     for member in &pending.initial_members {

@@ -1,10 +1,10 @@
 //! The remedy after the theft of an open node: a node with the root key in memory.
 //!
-//! The thief has all keys of the stolen node, and can pose as every node with a stolen TLS key. The
-//! thief can also hide the removal from members. So one change removes the node and replaces all
+//! The attacker has all keys of the stolen node, and can pose as every node with a stolen TLS key. The
+//! attacker can also hide the removal from members. So one change removes the node and replaces all
 //! keys:
 //!
-//! - The operators get new Shamir shares. The thief may have read the old shares when operators
+//! - The operators get new Shamir shares. The attacker may have read the old shares when operators
 //!   unsealed the stolen node.
 //! - Each member's share of the new root key is encrypted to the in-memory *start key* of one
 //!   process. An operator has read the *start code*, a hash of this key, on the member's machine.
@@ -13,7 +13,7 @@
 //! `operator_shares` calls `prepare_stolen_removal` and later `remove_stolen_node`. The second call
 //! commits the removal with the *dealing* (the sharing of the new root key), rotates the domain key
 //! that encrypts the records, and waits until a majority proves to hold the new root key. Last,
-//! the call retires the issuing CA and deletes all access keys, because the thief has their secrets.
+//! the call retires the issuing CA and deletes all access keys, because the attacker has their secrets.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ impl AdminProcedure<'_> {
         let AdminProcedure { node, hosted, .. } = *self;
         let CompromisedNode { name, start_codes } = stolen;
         if *name == node.name {
-            // The thief may read the memory of this node, and so the new root key.
+            // The attacker may read the memory of this node, and so the new root key.
             return Err(unavailable(format!(
                 "{name} cannot carry out its own removal; send the command to another node"
             )));
@@ -107,7 +107,7 @@ impl AdminProcedure<'_> {
     ) -> Result<DealtOperatorShares, RequestError> {
         let StolenNode { name, start_keys } = stolen;
         let hosted = self.hosted;
-        // Setting `theft_ms` invalidates all earlier approvals of the operators. The thief may have
+        // Setting `theft_ms` invalidates all earlier approvals of the operators. The attacker may have
         // an unused join token with such approvals, or may have changed the date in the record.
         let (mut members, members_guard) = self.roster_with_guard()?;
         members.set_theft_ms(hosted.replica.own_clock_ms());
@@ -120,7 +120,7 @@ impl AdminProcedure<'_> {
 
         // A stolen node must leave at once, even with the only complete copy of the audit history.
         let theft = Some(TheftDealing { start_keys, operators });
-        // Nor may a record that the thief has damaged keep it in.
+        // Nor may a record that the attacker has damaged keep it in.
         let revoked = self.prepare_revocation(&name, None).await.unwrap_or_else(|error| {
             warn!(
                 name,
@@ -149,7 +149,7 @@ impl AdminProcedure<'_> {
                 "this node has not applied the removal, or the records changed in the meantime; run the command again",
             ));
         }
-        // The thief can read every record under the present domain key, also from later copies of
+        // The attacker can read every record under the present domain key, also from later copies of
         // disks.
         let deadline = Instant::now() + STEP_TIMEOUT;
         let known = current_domain_key(hosted)?;
@@ -175,8 +175,8 @@ impl AdminProcedure<'_> {
         Ok(dealt)
     }
 
-    /// Deletes the keys of the issuing CA, if any. The thief can no longer write records, so a CA
-    /// that the thief has planted ends too.
+    /// Deletes the keys of the issuing CA, if any. The attacker can no longer write records, so a CA
+    /// that the attacker has planted ends too.
     async fn retire_issuing_ca(&self) -> Result<(), RequestError> {
         read_barrier(self.hosted, Instant::now() + STEP_TIMEOUT).await?;
         if let Some(request) = look_up(self.hosted, Request::retire_stolen_ca)? {
@@ -185,8 +185,8 @@ impl AdminProcedure<'_> {
         Ok(())
     }
 
-    /// Deletes all access keys, and returns the names of their principals. The thief can no longer
-    /// write records, so access keys that the thief has planted are deleted too.
+    /// Deletes all access keys, and returns the names of their principals. The attacker can no longer
+    /// write records, so access keys that the attacker has planted are deleted too.
     async fn delete_access_keys(&self) -> Result<Vec<String>, RequestError> {
         read_barrier(self.hosted, Instant::now() + STEP_TIMEOUT).await?;
         let principals = self.hosted.replica.view().list(Kind::Principal, None, usize::MAX);
@@ -202,7 +202,7 @@ impl AdminProcedure<'_> {
         Ok(names)
     }
 
-    /// Whether the records contain the dealing of this node and no other dealing. The thief may
+    /// Whether the records contain the dealing of this node and no other dealing. The attacker may
     /// have led the domain during the commit, and may have written other records.
     fn records_match_dealing(&self, epoch: EpochNumber) -> Result<bool, ReadError> {
         let hosted = self.hosted;
@@ -223,7 +223,7 @@ impl AdminProcedure<'_> {
     }
 
     /// Waits until a majority has proved to hold the new root key, and all members that answer have
-    /// the audit history of this node. Returns the silent members. The thief may lead these
+    /// the audit history of this node. Returns the silent members. The attacker may lead these
     /// members.
     async fn wait_for_proofs(&self, deadline: Instant) -> Result<Vec<String>, RequestError> {
         let AdminProcedure { node, hosted, .. } = *self;

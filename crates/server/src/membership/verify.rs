@@ -1,6 +1,6 @@
 //! Authenticates another node's process by its start code, before the process gets a root key.
 //!
-//! A TLS certificate is not enough, because a thief may have copied the node's TLS key. Each
+//! A TLS certificate is not enough, because an attacker may have copied the node's TLS key. Each
 //! process keeps a *start key* in memory only. The *start code* is a salted hash of the public
 //! start key and the node's long-term *enrolment key*, and an operator reads the code on the
 //! machine. `verify_node` fetches both public keys, checks the keys against the code, and then

@@ -18,8 +18,8 @@ pub(crate) struct MembershipState {
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
     /// Serializes entering and abandoning a domain.
     pub(crate) domain_lock: tokio::sync::Mutex<()>,
-    /// A process hosts a single domain in its life. Root keys, tasks and prepared shares of a
-    /// thief's domain would otherwise survive into the real domain.
+    /// A process hosts a single domain in its life. Root keys, tasks and prepared shares of an
+    /// attacker's domain would otherwise survive into the real domain.
     pub(super) bound_domain: OnceLock<[u8; 16]>,
     /// The highest Raft id that this process has had. A replayed admission must not bring an id
     /// back with an empty log.

@@ -1,7 +1,7 @@
 //! Open nodes prove to each other that they are open. [`conclave_seal::proof`] has the frames.
 //!
 //! A node is *open* while it holds a root key of the domain, and *sealed* otherwise. A TLS
-//! certificate is not enough to take part in Raft, because a thief of a node's disk and TLS key
+//! certificate is not enough to take part in Raft, because an attacker with a node's disk and TLS key
 //! could then vote. So after the TLS handshake, both ends of a peer connection send two proofs,
 //! bound to the connection by the TLS exporter:
 //!

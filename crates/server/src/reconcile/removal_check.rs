@@ -58,7 +58,7 @@ pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>
 }
 
 /// Returns a cause if most other members refuse this node, or if a member was recovered. Only
-/// open nodes of the domain count: a thief of TLS keys must not be able to trigger a wipe.
+/// open nodes of the domain count: an attacker with TLS keys must not be able to trigger a wipe.
 async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<SealedCause> {
     // Only readable records can prove a removal.
     let (Ok(roster), Ok(operator)) = (hosted.known_roster(), hosted.operator_key()) else {

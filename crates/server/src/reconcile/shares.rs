@@ -171,7 +171,7 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     let Some(pending) = hosted.share_epochs()?.and_then(|epochs| epochs.pending) else {
         return Ok(());
     };
-    // This dealing removed a stolen node. The thief has the old root key, and can pass for any
+    // This dealing removed a stolen node. The attacker has the old root key, and can pass for any
     // other member. So only the processes that an operator authenticated for the dealing get the
     // new root key.
     if hosted.seal().stored_share(pending.number).is_some_and(|stored| stored.after_theft) {

@@ -140,7 +140,7 @@ impl App for ApiApp {
     }
 
     /// Signs the connection's TLS exporter with the domain's identity key, so a client can tell a
-    /// real node from a thief of the node's TLS key. Empty while the node is sealed.
+    /// real node from an attacker with the node's TLS key. Empty while the node is sealed.
     fn domain_proof(&self, exporter: &[u8; 32]) -> Vec<u8> {
         sign_domain_proof(&self.node, exporter)
     }

@@ -277,7 +277,7 @@ impl Members for MembersApi {
             return Err(refusal);
         }
         if request.get_ref().is_survey {
-            // Otherwise the thief of a TLS key could keep operators from resuming.
+            // Otherwise the attacker with a TLS key could keep operators from resuming.
             let proof = request.extensions().get::<Arc<PeerProof>>();
             if !proof.is_some_and(|proof| node.credentials.accepts(proof)) {
                 return Err(Status::unauthenticated("a survey needs the proof of a root key"));

@@ -6,7 +6,7 @@
 //! becoming a member, whose callers or targets have no root key yet.
 //!
 //! The caller's certificate must also name an allowed region, and must not be revoked. A certificate
-//! of the issuing CA without a record here gives nothing by itself: the caller may be a thief of the
+//! of the issuing CA without a record here gives nothing by itself: the caller may be an attacker with the
 //! CA's key, or a member whose renewal this node has missed. Only the member has a proof.
 //! A revoked caller is refused, but learns of recoveries and of its replacement: see `revoked_node`.
 

@@ -208,7 +208,7 @@ pub(crate) async fn release_own_share(
     let released = release(node, hosted, request);
     if released.is_err() {
         // Refusals are rate-limited, because each refusal writes an audit entry. Valid requests are
-        // exempt: a thief of the requester's TLS key could otherwise exhaust the limit and keep the
+        // exempt: an attacker with the requester's TLS key could otherwise exhaust the limit and keep the
         // requester sealed.
         check_rate(node, &node.throttles.unseal, &format!("node/{caller}"))?;
     }

@@ -6,7 +6,7 @@
 //! all keys from memory again.
 //!
 //! Operators encrypt their shares to the *start key*, which exists only in the memory of this
-//! process. So a thief of the node's TLS key cannot read the shares.
+//! process. So an attacker with the node's TLS key cannot read the shares.
 
 #![expect(clippy::disallowed_methods, reason = "parses submitted operator shares")]
 

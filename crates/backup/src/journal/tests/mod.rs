@@ -230,7 +230,7 @@ fn an_object_has_only_one_name() {
     }
 }
 
-/// A thief of an earlier identity key must not forge objects for the present operators.
+/// An attacker with an earlier identity key must not forge objects for the present operators.
 #[test]
 fn only_the_known_identity_key_and_its_successors_count() {
     let first = Signer::first(1);

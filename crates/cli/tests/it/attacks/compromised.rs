@@ -39,7 +39,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
         let memory = memory_of(cluster, "n4");
         let removed = remove(cluster, "n4");
         assert_eq!(removed["known_keys"], serde_json::json!([known["key_id"]]));
-        // With a known access key, the thief could ask the cluster to decrypt later data.
+        // With a known access key, the attacker could ask the cluster to decrypt later data.
         assert_eq!(removed["deleted_access_keys"], serde_json::json!(["key-user"]));
         let left = json(cluster.cli().args(["--output", "json", "access-key", "list", "--all"]));
         assert_eq!(left.unwrap()["access_keys"], serde_json::json!([]));
@@ -86,7 +86,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
     });
 }
 
-/// Operators unsealed the stolen node after the theft, so the thief has their shares.
+/// Operators unsealed the stolen node after the theft, so the attacker has their shares.
 #[test]
 #[ignore = "long: a further attack"]
 fn operator_shares_that_a_stolen_node_got_open_nothing_later() {

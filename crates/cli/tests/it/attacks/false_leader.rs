@@ -25,14 +25,14 @@ use crate::harness::{Cluster, run};
 
 type Raft = ReplicationClient<InterceptedService<Channel, TargetInterceptor>>;
 
-/// Connects the thief of n4 to the Raft service of n1. Needs a Tokio runtime.
+/// Connects the attacker with n4's files to the Raft service of n1. Needs a Tokio runtime.
 fn raft_of_n1(cluster: &Cluster, memory: &Keyring) -> Raft {
     let channel = thief(cluster, "n4", memory, &cluster.node("n1").peer);
     let to_n1 = DomainIdentity::new("dev", memory.domain().0).addressed_to(1).unwrap();
     ReplicationClient::with_interceptor(channel, to_n1)
 }
 
-/// Sends a pre-vote request from the thief of n4 to n1. Returns whether n1 grants the vote.
+/// Sends a pre-vote request from the attacker with n4's files to n1. Returns whether n1 grants the vote.
 fn request_vote(cluster: &Cluster, memory: &Keyring, vote: Vote) -> Result<bool, Status> {
     Runtime::new().unwrap().block_on(async {
         let mut raft = raft_of_n1(cluster, memory);
@@ -119,7 +119,7 @@ fn learners_of_a_stolen_member_do_not_stop_the_domain() {
     run(cluster.cli().args(["key", "create"]));
 }
 
-/// The thief begins to send a snapshot before the removal, and waits.
+/// The attacker begins to send a snapshot before the removal, and waits.
 #[test]
 #[ignore = "long: a further attack"]
 fn a_call_does_not_outlive_the_removal_of_its_sender() {
@@ -140,7 +140,7 @@ fn a_call_does_not_outlive_the_removal_of_its_sender() {
         let _ = sender.send(SnapshotChunk { part: Some(Part::Start(start)) }).await;
         tokio::time::timeout(Duration::from_secs(60), call).await.unwrap().unwrap().unwrap_err()
     });
-    // Five seconds after the removal, the node also closes the thief's connection.
+    // Five seconds after the removal, the node also closes the attacker's connection.
     let is_closed = refused.message() == "transport error";
     assert!(refused.code() == Code::PermissionDenied || is_closed, "{refused}");
     assert!(cluster.term("n1").unwrap() < term);

@@ -1,4 +1,4 @@
-//! Attacks by thieves, impostors and compromised members. See `docs/security-model.md`.
+//! Attacks by attackers, impostors and compromised members. See `docs/security-model.md`.
 
 mod approvals;
 pub mod attacker;

@@ -1,4 +1,4 @@
-//! A thief has the TLS key and the disk of n3, and no HSM. These attacks once gave such a thief the whole domain.
+//! An attacker has the TLS key and the disk of n3, and no HSM. These attacks once gave such an attacker the whole domain.
 
 use conclave_crypto::{HpkePublicKey, Key, Share, SystemEntropy};
 use conclave_hsm_faults::softhsm;
@@ -76,7 +76,7 @@ fn a_thief_changes_no_record_and_no_member_and_gets_no_share() {
     });
 }
 
-/// The thief starts the real program on the stolen disk, with the thief's own HSM.
+/// The attacker starts the real program on the stolen disk, with the attacker's own HSM.
 #[test]
 #[ignore = "long: a further attack"]
 fn a_node_that_claims_an_hsm_gets_no_share() {

@@ -33,7 +33,7 @@ fn assert_never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {
     assert!(!opened.status.success() && opened.stdout.is_empty());
 }
 
-/// The thief runs stolen data directories, HSMs and TLS keys on an isolated network. Killing all
+/// The attacker runs stolen data directories, HSMs and TLS keys on an isolated network. Killing all
 /// nodes first simulates the isolation.
 #[test]
 fn one_stolen_node_of_three_opens_nothing_and_two_do() {
@@ -155,7 +155,7 @@ fn a_node_whose_addition_broke_off_can_be_removed() {
     });
 }
 
-/// A thief has two HSMs of four, and stops a replacement between the removal and the admission.
+/// An attacker has two HSMs of four, and stops a replacement between the removal and the admission.
 #[test]
 #[ignore = "long: a further attack"]
 fn a_replacement_that_broke_off_keeps_the_share_threshold() {
@@ -175,7 +175,7 @@ fn a_replacement_that_broke_off_keeps_the_share_threshold() {
     assert_eq!(status["share_threshold"], 3, "{status}");
 }
 
-/// The thief wrote a share of a false root key to the disk of a stopped node. The operators would open the share, because
+/// The attacker wrote a share of a false root key to the disk of a stopped node. The operators would open the share, because
 /// everybody can encrypt to their public key.
 #[test]
 #[ignore = "long: a further attack"]
@@ -205,7 +205,7 @@ fn a_node_with_a_forged_share_does_not_start() {
     });
 }
 
-/// The thief wrote a vote of a later term to the Raft log of a stopped node. The log is
+/// The attacker wrote a vote of a later term to the Raft log of a stopped node. The log is
 /// well-formed, because the checksums need no key.
 #[test]
 fn a_node_with_a_planted_log_serves_nothing() {
@@ -217,7 +217,7 @@ fn a_node_with_a_planted_log_serves_nothing() {
     let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
     cluster.kill("n1");
     cluster.plant_vote("n1", raft_id);
-    // The thief also removes the disk key, and claims that the operators recovered the disk.
+    // The attacker also removes the disk key, and claims that the operators recovered the disk.
     let dir = cluster.domain_dir("n1");
     let share = dir.join("shares/1");
     let real = std::fs::read(&share).unwrap();
@@ -242,7 +242,7 @@ fn a_node_with_a_planted_log_serves_nothing() {
     assert_eq!(opened.stdout, b"secret");
 }
 
-/// A starting node deletes unfinished snapshots. The thief links the snapshot directory to the Raft
+/// A starting node deletes unfinished snapshots. The attacker links the snapshot directory to the Raft
 /// log.
 #[test]
 #[ignore = "long: a further attack"]
@@ -263,7 +263,7 @@ fn a_node_with_links_on_its_disk_does_not_start() {
     cluster.unseal("n1");
 }
 
-/// The thief changed the file of a stopped node so that the share seems to be under the operators' seal. The node must not
+/// The attacker changed the file of a stopped node so that the share seems to be under the operators' seal. The node must not
 /// destroy the key in its HSM, because a backup of the disk still needs the key.
 #[test]
 #[ignore = "long: a further attack"]
@@ -289,7 +289,7 @@ fn a_changed_file_destroys_no_key_in_an_hsm() {
     cluster.wait_state("n1", "open");
 }
 
-/// The thief has an old disk copy and the old root key, and the operator shares still decrypt the
+/// The attacker has an old disk copy and the old root key, and the operator shares still decrypt the
 /// copied share. After a root key rotation, no key in the copy may authenticate a disk.
 #[test]
 #[ignore = "long: a further attack"]

@@ -335,7 +335,7 @@ fn the_old_group_stops_after_a_recovery() {
     assert_eq!(run(decrypt.args(["decrypt", "--in"]).arg(&written.ciphertext)), b"secret 0");
 }
 
-/// A thief wrote to a disk, and makes the operators recover from this disk.
+/// An attacker wrote to a disk, and makes the operators recover from this disk.
 #[test]
 fn a_changed_disk_is_not_recovered_from() {
     let mut cluster = Cluster::start(3);

@@ -98,7 +98,7 @@ fn init_survives_a_crash_of_all_nodes_right_after_the_commit() {
     assert_eq!(json(&mut verify).unwrap()["voters_agreeing"], 3);
 }
 
-/// The thief of n3's TLS key and n1's start code gives n1 a new domain with `root`.
+/// The attacker with n3's TLS key and n1's start code gives n1 a new domain with `root`.
 fn plant_domain(nodes: &EmptyNodes, root: (EpochNumber, &Key)) -> Result<(), tonic::Status> {
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
     let ca = Ca::of(&nodes.dir.path().join("pki"));
@@ -119,7 +119,7 @@ fn plant_domain(nodes: &EmptyNodes, root: (EpochNumber, &Key)) -> Result<(), ton
     })
 }
 
-/// In the thief's domain, n1 would take the thief for an open node and release a share of the real
+/// In the attacker's domain, n1 would take the attacker for an open node and release a share of the real
 /// root key.
 #[test]
 fn a_node_cannot_be_moved_to_another_domain_during_init() {
@@ -132,7 +132,7 @@ fn a_node_cannot_be_moved_to_another_domain_during_init() {
     assert!(refused.message().contains("belongs to another domain"), "{refused}");
 }
 
-/// Two admissions with different root keys make the node leave the thief's domain, so that the node looks empty again.
+/// Two admissions with different root keys make the node leave the attacker's domain, so that the node looks empty again.
 #[test]
 fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
     let nodes = EmptyNodes::start(&THREE);
@@ -189,7 +189,7 @@ fn admit_n1(nodes: &EmptyNodes, raft_ids: &[u64]) -> Vec<bool> {
     })
 }
 
-/// The thief gives the empty n1 a domain and a root key. After a restart, `operator init` replaces the domain, and the root key
+/// The attacker gives the empty n1 a domain and a root key. After a restart, `operator init` replaces the domain, and the root key
 /// must go with it.
 #[test]
 fn a_root_key_from_before_init_proves_nothing() {

@@ -56,7 +56,7 @@ fn is_refused(cluster: &Cluster, id: &str, reason: &str) {
     assert_ne!(cluster.own_status(id).unwrap()["state"], "open");
 }
 
-/// The thief takes all connections that a node may have, and sends requests to join without approvals.
+/// The attacker takes all connections that a node may have, and sends requests to join without approvals.
 #[test]
 #[ignore = "long: a further attack"]
 fn a_thief_of_the_tls_key_does_not_keep_a_new_node_out() {
@@ -137,12 +137,12 @@ fn a_join_token_is_good_for_one_membership() {
     let listed = String::from_utf8(run(cluster.cli().args(list))).unwrap();
     assert!(listed.contains("node/n4") && listed.contains("1,2,5"), "{listed}");
 
-    // A thief has the token and the certificate.
+    // An attacker has the token and the certificate.
     cluster.kill("n4");
     fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
     cluster.restart("n4");
     is_refused(&cluster, "n4", "was a member before");
-    // The thief could impersonate this start code, so operators must never see and approve the
+    // The attacker could impersonate this start code, so operators must never see and approve the
     // code.
     assert!(!cluster.node("n4").start_code_file().exists());
     cluster.kill("n4");
@@ -165,7 +165,7 @@ fn a_join_token_is_good_for_one_membership() {
     cluster.unseal("n4");
 }
 
-/// The node joined with a start code, and a thief later finds the unused token on its disk.
+/// The node joined with a start code, and an attacker later finds the unused token on its disk.
 #[test]
 fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
     let mut cluster = Cluster::start(3);
@@ -180,7 +180,7 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
     is_refused(&cluster, "n4", OUTDATED);
 }
 
-/// An addition is interrupted, the operator removes the node, and a thief has the join token of an
+/// An addition is interrupted, the operator removes the node, and an attacker has the join token of an
 /// earlier attempt.
 #[test]
 fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
@@ -246,7 +246,7 @@ fn a_node_refuses_a_join_token_on_a_disk() {
     assert!(stderr.contains("the file is on a disk"), "{stderr}");
 }
 
-/// A thief stalls the join of the real node, and comes with the same token, then with an older token.
+/// An attacker stalls the join of the real node, and comes with the same token, then with an older token.
 #[test]
 fn a_join_token_gives_the_root_key_to_one_process() {
     if !softhsm::ready() {

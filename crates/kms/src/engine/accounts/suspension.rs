@@ -23,7 +23,7 @@ const _: () = assert!(
 );
 
 /// With these, a team keeps its certificates for the time after the suspension, and finds and
-/// revokes the credentials of a thief.
+/// revokes the credentials of an attacker.
 const OPEN_TO_SUSPENDED: [Action; 8] = [
     Action::RenewCertificate,
     Action::ListCertificates,

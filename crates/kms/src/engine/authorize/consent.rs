@@ -57,7 +57,7 @@ impl SecondPerson {
 }
 
 /// Whether the request with these parameters gives `principal` a new key. Its old credential may be in
-/// the hands of a thief, so it has no say.
+/// the hands of an attacker, so it has no say.
 pub(crate) fn is_replaced_by(principal: &str, parameters: &[audit::Pair]) -> bool {
     parameters.iter().any(|pair| pair.name == REPLACED_PERSON && pair.value == principal)
 }

@@ -29,7 +29,7 @@ const LATE_GUARDS_MAX: usize = 4;
 #[derive(Clone, Copy)]
 pub(crate) enum Counted<'a> {
     Key(KeyId),
-    /// `None` stands for all sessions of the role, because a thief may be able to vary a subject.
+    /// `None` stands for all sessions of the role, because an attacker may be able to vary a subject.
     Holder {
         role: &'a str,
         principal: Option<&'a str>,

@@ -160,7 +160,7 @@ impl PrincipalRecord {
     }
 
     /// Whether a suspension is in force. The role `operator` from k operators overrides it, because
-    /// a thief can suspend everybody who could end it.
+    /// an attacker can suspend everybody who could end it.
     pub(crate) fn is_stopped(&self, now_ms: u64) -> bool {
         self.suspended_ms != 0 && !self.has_from_operators(BuiltInRole::Operator, now_ms)
     }

@@ -125,8 +125,8 @@ impl Link {
         self.check_usable(own)
     }
 
-    /// The record after a greeting. The greeting of a suspended link changes nothing, because a
-    /// thief may have sent it.
+    /// The record after a greeting. The greeting of a suspended link changes nothing, because an
+    /// attacker may have sent it.
     pub(crate) fn after_greeting(
         &self,
         own: &DomainInfo,

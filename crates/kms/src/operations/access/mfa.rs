@@ -41,7 +41,7 @@ impl Operation for EnrollMfa {
 }
 
 impl WriteOperation for EnrollMfa {
-    /// Refuses a second enrolment, so the thief of a certificate cannot replace the secret.
+    /// Refuses a second enrolment, so the attacker with a certificate cannot replace the secret.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let principal = txn.own_principal()?;
         if principal.has_mfa() {

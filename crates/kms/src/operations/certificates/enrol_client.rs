@@ -66,7 +66,7 @@ impl ReadOperation for EnrolClient {
         }
         let mut replaced_ms = txn.reads.replaced_ms(name)?;
         let Seat { lineage, number, is_repetition } = Seat::find(token.lineage(), terms, &key)?;
-        // After a revocation, the first key may be in the hands of a thief.
+        // After a revocation, the first key may be in the hands of an attacker.
         let own = read_family(txn, &lineage)?;
         let has_revoked = own.members().iter().any(|member| member.revoked_ms != 0)
             || own.0.replaced_ms != replaced_ms;

@@ -5,7 +5,7 @@
 //! changes nothing.
 //!
 //! A further account revokes only the certificates of its own names. The first account manages the
-//! CA, and revokes any certificate: an account cannot stop the thief of its operators' certificates.
+//! CA, and revokes any certificate: an account cannot stop the attacker with its operators' certificates.
 
 use std::any::Any;
 

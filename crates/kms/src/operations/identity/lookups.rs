@@ -31,7 +31,7 @@ pub fn find_session(
     let Some(token) = SessionToken::parse(token) else { return Ok(None) };
     let mut reads = TxnBuilder::new(ctx).reads;
     match reads.unguarded_issuer(token.issuer_record)? {
-        // The thief of a node can forge tokens under a session key from before the theft.
+        // The attacker with a node can forge tokens under a session key from before the theft.
         Some(issuer) if issuer.theft_ms == reads.theft_ms()? => Ok(token.decrypt(&issuer)),
         _ => Ok(None),
     }

@@ -55,7 +55,7 @@ impl WriteOperation for AddLink {
         if txn.reads.allowed_regions()?.is_empty() {
             return Err(LinkRefusal::NoPlacement.into());
         }
-        // A thief of the replaced identity key could greet before the real domain does.
+        // An attacker with the replaced identity key could greet before the real domain does.
         if old.id_replaced && old.approved_id == self.id.0 {
             return Err(LinkRefusal::IdReplaced { name: self.name.clone() }.into());
         }

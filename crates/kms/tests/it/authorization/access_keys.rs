@@ -65,7 +65,7 @@ fn only_a_true_retry_gets_the_secret_again() {
     assert_eq!(first.secret_access_key.len(), 40);
     assert!(logged.contains(&first.access_key_id) && !logged.contains(&first.secret_access_key));
 
-    // A thief of the certificate has read the request id in the audit log.
+    // An attacker with the certificate has read the request id in the audit log.
     let guessed =
         Request::try_from(v1::CreateAccessKeyRequest { nonce: vec![2; 16], for_xks: false })
             .unwrap();

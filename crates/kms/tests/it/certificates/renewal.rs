@@ -102,7 +102,7 @@ fn a_ca_for_clients_renews_no_node() {
     assert_refused(service.call_as_node(&request), "does not renew node certificates");
 }
 
-/// The thief of an open node has the key of the CA.
+/// The attacker with an open node has the key of the CA.
 #[test]
 fn the_key_of_the_ca_alone_makes_no_accepted_certificate() {
     let mut service = with_ca();

@@ -103,7 +103,7 @@ fn a_renewal_and_a_revocation_never_pass_each_other() {
     assert!(renewal_conflicts(&mut service));
 }
 
-/// The thief renews for days, and the family forgets the certificate that has leaked.
+/// The attacker renews for days, and the family forgets the certificate that has leaked.
 #[test]
 fn a_forgotten_certificate_still_takes_its_descendants_and_access_keys_along() {
     let mut service = with_ca();

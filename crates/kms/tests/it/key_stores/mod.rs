@@ -128,7 +128,7 @@ fn key_record(key: &str) -> RecordId {
     RecordId::new(Kind::Key, *KeyId::parse(key).unwrap().bytes())
 }
 
-/// What a thief of the domain's keys reads.
+/// What an attacker with the domain's keys reads.
 fn read_key(service: &Service, key: &str) -> record::Key {
     let blob = service.store.blob(&key_record(key)).unwrap().unwrap();
     let plaintext = service.keyring.decrypt_record(&key_record(key), &blob).unwrap();

@@ -120,7 +120,7 @@ impl Cluster<'_> {
         }
         if Some(domain_id_of(status)?) != self.directory.domain_id()? {
             return Err(CliError::NotDone(format!(
-                "the operator shares were replaced, and the domain id with them. Put the new file domain-id into {}, with the new shares if you keep them there. Do not take the id from the nodes: a thief of the old shares could pose as them",
+                "the operator shares were replaced, and the domain id with them. Put the new file domain-id into {}, with the new shares if you keep them there. Do not take the id from the nodes: whoever has the old shares could pose as them",
                 self.directory.safe.display()
             )));
         }

@@ -1,4 +1,4 @@
-//! Access to the disk of a stopped node, as a thief has.
+//! Access to the disk of a stopped node, as an attacker has.
 
 use std::fs;
 use std::path::PathBuf;

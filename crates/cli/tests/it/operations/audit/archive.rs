@@ -115,7 +115,7 @@ fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
 
     let late = create(cluster.cli(), &backups);
 
-    // A thief cannot pass off a deletion as an archiving.
+    // An attacker cannot pass off a deletion as an archiving.
     cluster.kill("n3");
     fs::remove_file(segment(&cluster, "n3", 2)).unwrap();
     cluster.launch("n3", &[]);

@@ -25,7 +25,7 @@ impl SuspendPrincipal {
         Ok(Self { name: PrincipalName::parse(&request.name)?, reason: request.reason })
     }
 
-    /// Spares the share holders' operator, or a thief could suspend it again before its first request.
+    /// Spares the share holders' operator, or an attacker could suspend it again before its first request.
     fn find_target(&self, txn: &mut TxnBuilder<'_>) -> Result<Arc<PrincipalRecord>, Abort> {
         let principal = find_other_principal(txn, &self.name, OWN_SUSPENSION)?;
         let now_ms = txn.now_ms;
