@@ -129,9 +129,10 @@ class Manual:
             raise ManualError(f"{page} links to {address}, which does not exist")
         if text.strip("`/") == str(link.target):
             return text
+        place = f"{link.target}#{link.anchor}" if link.anchor else link.target
         if for_book:
-            return f'<abbr title="In the source tree: {link.target}">{text}</abbr>'
-        return f"{text} (`{link.target}`)"
+            return f'<abbr title="In the source tree: {place}">{text}</abbr>'
+        return f"{text} (`{place}`)"
 
     def convert(self, page: Path, *, for_book: bool) -> str:
         text = without_comments(self.read(page))

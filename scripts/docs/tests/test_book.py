@@ -107,10 +107,10 @@ class Copies(unittest.TestCase):
             sorted(str(file.relative_to(copy)) for file in copy.rglob("*") if file.is_file()),
             ["CHANGELOG.md", "README.md", "node.toml", "overview.md", "picture.png", "tasks/backup.md"],
         )
-        self.assertIn(f"The design (`{DOCS}/storage.md`) has", (copy / "tasks/backup.md").read_text())
+        self.assertIn(f"The design (`{DOCS}/storage.md#log`) has", (copy / "tasks/backup.md").read_text())
         self.assertIn("- Faults (`jepsen/README.md`)", (copy / "README.md").read_text())
         self.assertFalse((source / "storage.md").exists())
-        self.assertIn(f'source tree: {DOCS}/storage.md">design</abbr>', (source / "tasks/backup.md").read_text())
+        self.assertIn(f'source tree: {DOCS}/storage.md#log">design</abbr>', (source / "tasks/backup.md").read_text())
 
     def test_the_book_shows_samples_as_pages_and_draws_diagrams(self):
         source = self.write({})
