@@ -1,7 +1,7 @@
 """Verifies audit exports ("Verifying an export") and erasure receipts ("Receipt")."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
@@ -38,6 +38,7 @@ class Export:
 
     origin: str
     domain_id: str
+    audit_key: str
     first: int
     checkpoint: Checkpoint
 
@@ -56,7 +57,7 @@ class Erasure:
 
 
 def verify_history(paths: Sequence[Path], audit_key: AuditKey, expected: Expected | None = None) -> Export:
-    """Verifies one or more exports, oldest first. Only the last needs the audit key, because it contains the others."""
+    """Verifies files of exports, oldest first. Only the last needs the audit key, because it contains the others."""
     exports: list[Export] = []
     for number, path in enumerate(paths, start=1):
         with located(path), path.open("rb") as file:
@@ -75,41 +76,17 @@ def verify_history(paths: Sequence[Path], audit_key: AuditKey, expected: Expecte
 def verify_export(
     file: BinaryIO, audit_key: AuditKey | None, previous: Export | None = None, expected: Expected | None = None
 ) -> Export:
-    """Verifies one file of a history. Without `audit_key`, it counts only once a later export contains it."""
-    lines = read_lines(file)
-    header = next(lines, {})
-    chain, tree = _read_start(header)
-    audit_key = audit_key or AuditKey(header["audit_key"])
-    require(header["audit_key"] == audit_key.text, "the export names another audit key")
-    require(header["origin"] == audit_key.origin, "the origin of the export is not the name of the audit key")
-
-    for number, line in enumerate(lines, start=2):
-        if previous and chain.size == previous.checkpoint.size:
-            # The root is not enough: in an export without entries, it does not cover the head.
-            is_same = (chain.head, tree.root()) == (previous.checkpoint.head, previous.checkpoint.root)
-            require(is_same, "it does not continue the export before it, but has other entries")
-        if expected and chain.size == expected.size:
-            require(expected.hash in (chain.head, tree.root()), f"it has another hash at size {expected.size}")
-        if "checkpoint" in line:
-            break
-        with located(f"line {number}"):
-            chain.append(_read_step(line), bytes.fromhex(line["hash"]))
-            tree.append(chain.head)
-    else:
-        raise ReaderError("the export ends without a checkpoint")
-
-    checkpoint = _open_checkpoint(line, audit_key)
-    require(next(lines, None) is None, "a line follows the checkpoint")
-    require(checkpoint.size == chain.size, f"the checkpoint covers {checkpoint.size} entries, not {chain.size}")
-    require(checkpoint.head == chain.head, "the chain of the entries does not end at the checkpoint's head")
-    require(checkpoint.root == tree.root(), "the entries do not have the checkpoint's root")
-    export = Export(header["origin"], header["domain_id"], header["first"], checkpoint)
-    if previous:
-        require((export.origin, export.domain_id) == (previous.origin, previous.domain_id), "it has another domain")
-        end = previous.checkpoint.size
-        continues = export.first <= end <= checkpoint.size
-        require(continues, f"it does not continue the export before it at entry {end}")
-    return export
+    """Verifies the exports in one file. Without `audit_key`, they count only once a later export contains them."""
+    lines = enumerate(read_lines(file), start=1)
+    _, header = next(lines, (1, {}))
+    export = _read_export(header, lines, previous, expected)
+    first = export.first
+    for number, header in lines:
+        require("conclave_export" in header, f"line {number} follows the checkpoint, but begins no further export")
+        with located(f"the export from line {number}"):
+            export = _read_export(header, lines, export, expected)
+    require(audit_key is None or export.audit_key == audit_key.text, "the export names another audit key")
+    return replace(export, first=first)
 
 
 def verify_receipt(file: BinaryIO, audit_key: AuditKey, key: str) -> Erasure:
@@ -129,6 +106,42 @@ def verify_receipt(file: BinaryIO, audit_key: AuditKey, key: str) -> Erasure:
     root = root_from_proof(chain.head, step.index, checkpoint.size, [bytes.fromhex(node) for node in header["proof"]])
     require(root == checkpoint.root, "the proof does not lead to the checkpoint's root")
     return _read_erasure(line["entry"], step, key)
+
+
+def _read_export(
+    header: JsonObject, lines: Iterator[tuple[int, JsonObject]], previous: Export | None, expected: Expected | None
+) -> Export:
+    """Reads up to the next checkpoint, and checks it with the key in `header`, which the caller has yet to trust."""
+    chain, tree = _read_start(header)
+    audit_key = AuditKey(header["audit_key"])
+    require(header["origin"] == audit_key.origin, "the origin of the export is not the name of the audit key")
+
+    for number, line in lines:
+        if previous and chain.size == previous.checkpoint.size:
+            # The root is not enough: in an export without entries, it does not cover the head.
+            is_same = (chain.head, tree.root()) == (previous.checkpoint.head, previous.checkpoint.root)
+            require(is_same, "it does not continue the export before it, but has other entries")
+        if expected and chain.size == expected.size:
+            require(expected.hash in (chain.head, tree.root()), f"it has another hash at size {expected.size}")
+        if "checkpoint" in line:
+            break
+        with located(f"line {number}"):
+            chain.append(_read_step(line), bytes.fromhex(line["hash"]))
+            tree.append(chain.head)
+    else:
+        raise ReaderError("the export ends without a checkpoint")
+
+    checkpoint = _open_checkpoint(line, audit_key)
+    require(checkpoint.size == chain.size, f"the checkpoint covers {checkpoint.size} entries, not {chain.size}")
+    require(checkpoint.head == chain.head, "the chain of the entries does not end at the checkpoint's head")
+    require(checkpoint.root == tree.root(), "the entries do not have the checkpoint's root")
+    export = Export(header["origin"], header["domain_id"], audit_key.text, header["first"], checkpoint)
+    if previous:
+        require((export.origin, export.domain_id) == (previous.origin, previous.domain_id), "it has another domain")
+        end = previous.checkpoint.size
+        continues = export.first <= end <= checkpoint.size
+        require(continues, f"it does not continue the export before it at entry {end}")
+    return export
 
 
 def _read_start(header: JsonObject) -> tuple[Chain, Tree]:
@@ -168,8 +181,10 @@ def _open_checkpoint(line: JsonObject, audit_key: AuditKey) -> Checkpoint:
 
 
 def _read_erasure(entry: JsonObject, step: Step, key: str) -> Erasure:
-    is_erasure = entry["action"] == "EraseKey" and entry["outcome"] == "success"
-    require(is_erasure and entry["principal"].startswith("node/"), "the entry is not a successful EraseKey by a node")
+    if entry["action"] != "EraseKey":
+        raise UnsupportedError("receipts for anything but an erasure")
+    is_erasure = entry["outcome"] == "success" and entry["principal"].startswith("node/")
+    require(is_erasure, "the entry is not a successful EraseKey by a node")
     require(len(entry["resources"]) > 0, "the entry names no key")
     arn = entry["resources"][0]
     require(key == arn or arn.endswith(f":key/{key}"), f"the receipt is for another key, {arn}")

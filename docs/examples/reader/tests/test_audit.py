@@ -7,6 +7,7 @@ from pathlib import Path
 from conclave_reader.audit import Erasure, Expected, verify_export, verify_history, verify_receipt
 from conclave_reader.chain import AuditKey, Chain, Checkpoint, Step, Tree, root_from_proof
 from conclave_reader.crypto import sha256
+from conclave_reader.errors import UnsupportedError
 from conclave_reader.export_lines import ENTRY, LINE_BYTES_MAX, JsonObject, encode_message
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -198,6 +199,32 @@ class HistoryTest(TestCase):
         with self.refused("does not continue .* at entry 10"):
             verify_history([earlier, self.part(11, len(HASHES))], AUDIT_KEY)
 
+    def join(self, *parts: Path) -> Path:
+        return self.write(b"".join(part.read_bytes() for part in parts))
+
+    def test_the_exports_in_one_file_form_a_history(self) -> None:
+        first, second, last = self.part(0, 10, Signer()), self.part(10, 20, Signer()), self.part(20, len(HASHES))
+        for paths in (
+            [self.join(first, second, last)],
+            [first, self.join(second, last)],
+            [self.join(first, second), last],
+        ):
+            history = verify_history(paths, AUDIT_KEY, Expected(15, HASHES[14]))
+            self.assertEqual((history.first, history.checkpoint.size), (0, len(HASHES)))
+
+    def test_a_broken_history_in_one_file_is_refused(self) -> None:
+        first, second, last = self.part(0, 10, Signer()), self.part(10, 20, Signer()), self.part(20, len(HASHES))
+        for parts, reason in [
+            ([first, last], "from line 13: it does not continue .* at entry 10"),
+            ([second, first, last], "does not continue .* at entry 20"),
+            ([second, last], "entries 0 to 9 are missing"),
+            ([first, self.part(10, 10, Signer(), head=bytes(32)), second, last], "has other entries"),
+            ([first, second, last, self.part(20, len(HASHES), Signer())], "names another audit key"),
+            ([first, second, last, self.write(HEADER)], "without a checkpoint"),
+        ]:
+            with self.subTest(reason), self.refused(reason):
+                verify_history([self.join(*parts)], AUDIT_KEY)
+
     def test_a_forged_earlier_export_is_refused(self) -> None:
         signer = Signer()
         line = json.loads(ENTRIES[1])
@@ -265,10 +292,13 @@ class ReceiptTest(TestCase):
                 root = root_from_proof(HASHES[index], index, size, audit_path(HASHES[:size], index))
                 self.assertEqual(root, tree_root(HASHES[:size]))
 
-    def test_a_valid_receipt_for_something_else_is_refused(self) -> None:
+    def test_a_receipt_for_another_action_is_unsupported(self) -> None:
+        with self.assertRaisesRegex(UnsupportedError, "anything but an erasure"):
+            self.check_signed_receipt({"action": "DestroyKey"})
+
+    def test_a_valid_receipt_for_a_failed_or_incomplete_erasure_is_refused(self) -> None:
         parameters = json.loads(RECEIPT.splitlines()[1])["entry"]["parameters"]
         cases: list[tuple[JsonObject, str]] = [
-            ({"action": "DestroyKey"}, "not a successful EraseKey"),
             ({"outcome": "denied"}, "not a successful EraseKey"),
             ({"principal": "alice"}, "not a successful EraseKey"),
             ({"resources": []}, "names no key"),
