@@ -23,7 +23,8 @@ pub const HEAP: Heap = ZeroAlloc(Allocator);
 ///
 /// - `retain:false`: free memory goes back to the system by `munmap`. The other way, `madvise`, fails on
 ///   locked pages, so a node that locks its memory would never give any back.
-/// - `dirty_decay_ms`: free memory goes back after a second, not ten.
+/// - `dirty_decay_ms`: free memory may go back after a second, not ten. That happens only while its
+///   arena allocates, because there is no background thread.
 /// - `narenas`: four arenas, not four times the processors. Each arena keeps free memory of its own.
 // SAFETY: jemalloc declares this symbol as a pointer to a C string. A reference to a NUL-terminated
 // array is a valid value.

@@ -59,6 +59,7 @@ TABLES = {
     "pkcs11": Tables("measure/pkcs11"),
     "key-stores": Tables("measure/key-stores"),
     "limits": Tables("measure/limits"),
+    "ceiling": Tables("measure/ceiling"),
     "key-journal": Tables("measure/key-journal"),
     "failover": Tables("soak/failover", ("limits",)),
     "distance": Tables("soak/distance", ("limits", "nodes", "far nodes"), worst_by="round trip, ms"),

@@ -53,7 +53,7 @@ POLL_SECS = 0.05
 PACE_SECS = 0.2
 WAIT_SECS_MAX = 600
 LOAD_SECS_MAX = 1_800
-# The allocator returns free memory after a second.
+# The allocator may return free memory after a second.
 REST_SECS = 3
 
 
