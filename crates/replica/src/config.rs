@@ -24,6 +24,8 @@ pub const ELECTION_MIN_MS: u64 = 500;
 /// A leader accepts no writes after this long without an acknowledgement from a majority. So the
 /// value must exceed two round trips plus a heartbeat interval.
 pub const ELECTION_MAX_MS: u64 = 1000;
+/// The default for [`ReplicaConfig::voter_lag_max`].
+const VOTER_LAG_MAX: u64 = 64;
 /// The default for [`ReplicaConfig::fetch_bytes_per_second`].
 pub const FETCH_BYTES_PER_SECOND: u64 = 64 << 20;
 /// The default for [`ReplicaConfig::scrub_bytes_per_second`]: a small part of one processor.
@@ -69,6 +71,8 @@ pub struct ReplicaConfig {
     pub election_min_ms: u64,
     /// Longest election timeout, milliseconds.
     pub election_max_ms: u64,
+    /// The number of entries that a new voter may lack, of those that the leader had at the request.
+    pub voter_lag_max: u64,
     /// The size of one file of the audit log. Must be equal on all replicas, and must never change.
     pub segment_bytes: u64,
     /// The limit for the fetch of the older audit history; never 0.
@@ -110,6 +114,7 @@ impl ReplicaConfig {
             heartbeat_ms: HEARTBEAT_MS,
             election_min_ms: ELECTION_MIN_MS,
             election_max_ms: ELECTION_MAX_MS,
+            voter_lag_max: VOTER_LAG_MAX,
             segment_bytes: conclave_store::limits::SEGMENT_BYTES,
             fetch_bytes_per_second: FETCH_BYTES_PER_SECOND,
             scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,

@@ -12,10 +12,8 @@ use tonic::Status;
 use crate::core::{Core, RaftMetrics};
 use crate::types::{RaftId, Types};
 
-/// The number of entries that a new voter may lack, of those that the leader had at the request.
-const VOTER_LAG_MAX: u64 = 64;
-/// How long a new voter may take to get that far. Later entries do not count: a busy leader has a
-/// round trip's entries in flight, so a distant node would never catch up.
+/// How long a new voter may take to catch up with the log at the request. Later entries do not count:
+/// a busy leader has a round trip's entries in flight, so a distant node would never catch up.
 const VOTER_DELAY_MAX: Duration = Duration::from_secs(2);
 /// How long a membership change waits until the whole log is applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,8 +74,8 @@ impl Core {
     ) -> Result<Option<RaftId>, MembershipChangeError> {
         let delay_max = if Bug::DistantVoterRefused.is_active() { POLL } else { VOTER_DELAY_MAX };
         let deadline = Instant::now() + delay_max;
-        let required =
-            self.leader_metrics()?.last_log_index.unwrap_or(0).saturating_sub(VOTER_LAG_MAX);
+        let last_index = self.leader_metrics()?.last_log_index.unwrap_or(0);
+        let required = last_index.saturating_sub(self.config.voter_lag_max);
         loop {
             let metrics = self.leader_metrics()?;
             let straggler = ids.iter().copied().find(|id| !has_stored(&metrics, *id, required));

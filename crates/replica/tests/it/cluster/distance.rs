@@ -36,10 +36,12 @@ async fn distant_nodes_serve_after_they_were_idle() {
 /// entries of the last round trip.
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_nodes_become_voters_of_a_busy_leader() {
-    // So long that even a slow machine writes more entries than a new voter may lack.
+    // So small that even a busy machine writes more entries in a round trip.
+    const LAG_MAX: u64 = 2;
     let round_trip = Duration::from_millis(1_200);
     let mut cluster = Cluster::initialized(1, |config| {
         (config.election_min_ms, config.election_max_ms) = (2_000, 4_000);
+        config.voter_lag_max = LAG_MAX;
     })
     .await;
     add_learners(&mut cluster, 1, &[2, 3]).await;
@@ -52,10 +54,10 @@ async fn distant_nodes_become_voters_of_a_busy_leader() {
     };
     let growth = async {
         let last_index = || cluster.node(1).status().last_log_index.unwrap();
-        eventually("more than 64 entries are in flight", async || {
+        eventually("more entries are in flight than a new voter may lack", async || {
             let before = last_index();
             tokio::time::sleep(round_trip).await;
-            (last_index() - before > 64).then_some(())
+            (last_index() - before > 2 * LAG_MAX).then_some(())
         })
         .await;
         let guards = BTreeMap::new();
