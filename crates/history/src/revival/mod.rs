@@ -8,7 +8,9 @@ mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_backup::{JournalCoverage, JournalFault, JournalObject, read_restores};
+use conclave_backup::{
+    JournalCoverage, JournalFault, JournalObject, JournalProblem, ObjectName, read_restores,
+};
 use conclave_kms::KeyId;
 use conclave_proto::Feature;
 use conclave_proto::record::StagedKeys;
@@ -56,6 +58,8 @@ pub struct Revival<'a> {
 /// The log indexes that the running domain continues.
 struct Lineage {
     recovery_ms: u64,
+    /// The first log index of the present history.
+    first_index: u64,
     covered: JournalCoverage,
     rejected: JournalCoverage,
 }
@@ -75,15 +79,20 @@ impl<'a> Revival<'a> {
     ) -> Result<Self, PlanError> {
         Feature::RevivedKeys.require(live.records.feature_level())?;
         let wanted = Wanted::read(selection, live.records, keyring)?;
+        let history = live.history()?;
+        let lineage = Lineage {
+            recovery_ms: history.time_ms,
+            first_index: history.log_index,
+            covered: JournalCoverage::read(live.records, live.last_index)?,
+            rejected: read_restores(live.records)?.rejected.into(),
+        };
+        let mut problems = found.journal.problems.clone();
+        problems.retain(|problem| !lineage.has_expired(problem, found.backups()));
         Ok(Self {
             live,
             found,
             keyrings: Keyrings::new(keyring, shares, &[]),
-            lineage: Lineage {
-                recovery_ms: live.history()?.time_ms,
-                covered: JournalCoverage::read(live.records, live.last_index)?,
-                rejected: read_restores(live.records)?.rejected.into(),
-            },
+            lineage,
             unsettled: wanted.keys.keys().copied().collect(),
             timelines: wanted.keys.keys().map(|key| (*key, Timeline::default())).collect(),
             wanted,
@@ -94,7 +103,7 @@ impl<'a> Revival<'a> {
             summary: JournalSummary {
                 listing_error: found.failure.clone(),
                 unread_location: found.unread_location.clone(),
-                problems: found.journal.problems.clone(),
+                problems,
                 ..JournalSummary::default()
             },
             feature_level: Feature::RevivedKeys.level(),
@@ -308,9 +317,27 @@ impl<'a> Revival<'a> {
 
 impl Lineage {
     fn rank(&self, recovery_ms: u64, log_index: u64, time_ms: u64) -> Rank {
-        let is_continued = self.covered.covers(log_index) && !self.rejected.covers(log_index);
-        let is_own =
-            recovery_ms == self.recovery_ms || recovery_ms < self.recovery_ms && is_continued;
+        let is_own = recovery_ms == self.recovery_ms
+            || recovery_ms < self.recovery_ms && self.continues(log_index);
         Rank { is_own, recovery_ms, log_index, time_ms }
+    }
+
+    fn continues(&self, log_index: u64) -> bool {
+        self.covered.covers(log_index) && !self.rejected.covers(log_index)
+    }
+
+    /// Whether `problem` only names an object that the retention deletes, because the oldest backup
+    /// covers it. The oldest remaining object still refers to such a predecessor.
+    fn has_expired(&self, problem: &JournalProblem, backups: &[FoundBackup]) -> bool {
+        let Some(ObjectName { log_index, .. }) = ObjectName::parse(&problem.object) else {
+            return false;
+        };
+        // A backup of an earlier history may stay for ever, and keeps no object of the present one.
+        let is_earlier = log_index < self.first_index;
+        let relevant = backups.iter().filter(|it| is_earlier || it.recovery_ms == self.recovery_ms);
+        let oldest_index = relevant.map(|it| it.manifest().log_index).min();
+        problem.fault == JournalFault::Missing
+            && self.continues(log_index)
+            && oldest_index.is_some_and(|oldest| log_index <= oldest)
     }
 }

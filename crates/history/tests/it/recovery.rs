@@ -148,9 +148,10 @@ impl World {
         }
         let repository = &mut self.repositories[site.repository];
         repository.backups.retain(|it| fates.get(&it.manifest().id) != Some(&Fate::Expires));
-        repository
+        let expired = repository
             .objects
-            .retain(|name, it| !it.contents.is_intact || !retention.releases(name.log_index));
+            .extract_if(.., |name, it| it.contents.is_intact && retention.releases(name.log_index));
+        repository.expired.extend(expired.map(|(name, _)| name));
         self.note(at, format!("keep {keep}: {:?}", fates.values()));
         self.check_retention(at, &before, &fates, keep);
     }

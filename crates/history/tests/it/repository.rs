@@ -48,6 +48,8 @@ pub(crate) struct Repository {
     /// Oldest first.
     pub(crate) backups: Vec<Backup>,
     pub(crate) objects: BTreeMap<ObjectName, Object>,
+    /// The objects that the retention has deleted.
+    pub(crate) expired: BTreeSet<ObjectName>,
 }
 
 impl Backup {

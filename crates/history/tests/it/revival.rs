@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_backup::{JournalCoverage, JournalFault};
 use conclave_history::{ImportPlan, Query, Revival, Selection};
 use conclave_input::time::DAY_MS;
 use conclave_kms::erasure::{ErasureState, Survey, read_awaiting};
@@ -44,6 +45,40 @@ fn an_erased_key_comes_back_by_its_name_but_not_with_its_account() {
     assert!(summary.erased_left_out.is_empty(), "{summary:#?}");
     world.add_staged(0, &staged, &summary);
     assert!(world.key(0, erased).is_some());
+}
+
+#[test]
+fn a_revival_misses_a_lost_object_but_not_an_expired_one() {
+    let mut world = Start::new(Feature::LEVEL_MAX).begin(1);
+    let mode = "follow".to_owned();
+    world.call(0, v1::SetBackupJournalRequest { mode, adopt: false }).unwrap();
+    let save = |world: &mut World| {
+        world.save(0, true);
+        world.commit_delayed();
+    };
+    save(&mut world);
+    let create_saved_key = |world: &mut World| {
+        let key = create_key(world);
+        save(world);
+        key
+    };
+    let key = create_saved_key(&mut world);
+    world.prune(0, 1);
+    create_saved_key(&mut world);
+    world.schedule_deletion(0, key);
+    world.pass_week();
+    save(&mut world);
+    let mut repository = world.repositories[world.sites[0].repository].clone();
+    let journal = repository.read_journal(world.sites[0].id(), &JournalCoverage::default());
+    assert_eq!(journal.problems.len(), 1, "the oldest object refers to an expired one");
+    let named = Selection::Keys(vec![key.into()]);
+
+    let summary = world.plan_revival(0, &repository, &named).summary;
+    assert_eq!((summary.keys.len(), summary.problems), (1, Vec::new()));
+
+    let (lost, _) = repository.objects.pop_first().unwrap();
+    let summary = world.plan_revival(0, &repository, &named).summary;
+    assert_eq!(summary.problems, [JournalFault::Missing.of(lost)]);
 }
 
 fn create_key(world: &mut World) -> KeyId {
@@ -96,6 +131,9 @@ impl World {
         }
         let repository = &self.repositories[self.sites[at].repository];
         let ImportPlan { staged, summary } = self.plan_revival(at, repository, &selection);
+        let is_expired = |object| repository.expired.iter().any(|it| it.to_string() == object);
+        let false_alarm = summary.problems.iter().find(|it| is_expired(it.object.as_str()));
+        assert!(false_alarm.is_none(), "a revival misses an expired object\n{false_alarm:?}");
         let others_before = self.read_other_digests(at, keys[0]);
         self.note(at, format!("revival of {selection:?}"));
         self.add_staged(at, &staged, &summary);
