@@ -37,7 +37,7 @@ def main() -> int:
     began = time.monotonic()
 
     with (folder / HISTORY).open("w") as file, ExitStack() as stack:
-        scenario = Scenario(binary, library, folder, arguments.seed, History(file))
+        scenario = Scenario(binary, library, Path(os.environ["YEAR_FOUNDING"]), folder, arguments.seed, History(file))
         verdict = run(scenario, stack, plan)
         print(f"seed {arguments.seed}: {scenario.summarize()}; {time.monotonic() - began:.0f} s: {verdict}")
         print(f"The history and the logs are in {folder}.")
@@ -60,7 +60,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--plan", action="store_true", help="print the plan, and run nothing")
     parser.add_argument("--shell", action="store_true", help="open a shell at the end, while the nodes still run")
     parser.add_argument("--keep", action="store_true", help="also keep the disks of a valid run")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if any(item.step == Step.ERASURE for item in (arguments.steps or [])[:-1]):
+        parser.error(f"the step {Step.ERASURE} moves the clocks by days, so it must be the last")
+    return arguments
 
 
 def run(scenario: Scenario, stack: ExitStack, plan: list[Item]) -> str:

@@ -9,8 +9,10 @@ class Step(StrEnum):
     SERVE = "serve"
     ROTATE_KEYS = "rotate-keys"
     REVOCATION = "revocation"
+    LIMIT = "limit"
     ROTATE_ROOT = "rotate-root"
     REPLACE_NODE = "replace-node"
+    CHANGE_MEMBERS = "change-members"
     OPERATOR_LEAVES = "operator-leaves"
     DRILL = "drill"
     RESTORE_DRILL = "restore-drill"
@@ -25,6 +27,7 @@ class Step(StrEnum):
     AUDIT = "audit"
     REPORT = "report"
     DOCTOR = "doctor"
+    ERASURE = "erasure"
 
 
 class Fault(StrEnum):
@@ -38,18 +41,20 @@ class Fault(StrEnum):
 
 
 # These steps run during their fault. The guides of the others ask for a healthy cluster, so the fault ends first.
-RUN_UNDER_FAULTS = {Step.SERVE, Step.ROTATE_KEYS, Step.REVOCATION}
+RUN_UNDER_FAULTS = {Step.SERVE, Step.ROTATE_KEYS, Step.REVOCATION, Step.LIMIT}
 # Machines are lost, so the operators may open the safe.
 DISASTERS = {Step.REPLACE_NODE, Step.PROMOTION, Step.LOSSY_PROMOTION, Step.RESTORE}
 # These steps need the shares too, so each follows a disaster, while the share holders are still there.
-CEREMONIES = {Step.OPERATOR_LEAVES, Step.RESTORE_DRILL}
+CEREMONIES = {Step.CHANGE_MEMBERS, Step.OPERATOR_LEAVES, Step.RESTORE_DRILL}
 # The steps of a year, with their counts.
 YEAR = {
-    Step.SERVE: 2,
+    Step.SERVE: 1,
     Step.ROTATE_KEYS: 6,
     Step.REVOCATION: 5,
+    Step.LIMIT: 2,
     Step.ROTATE_ROOT: 2,
     Step.REPLACE_NODE: 2,
+    Step.CHANGE_MEMBERS: 1,
     Step.OPERATOR_LEAVES: 1,
     Step.DRILL: 4,
     Step.RESTORE_DRILL: 1,
@@ -62,7 +67,7 @@ YEAR = {
     Step.RESTORE: 1,
 }
 SHORT = {Step.ROTATE_KEYS: 1, Step.BACKUPS_HANG: 1, Step.PROMOTION: 1, Step.RESTORE: 1}
-CLOSING = [Step.READ_ALL, Step.AUDIT, Step.REPORT, Step.DOCTOR]
+CLOSING = [Step.READ_ALL, Step.AUDIT, Step.REPORT, Step.DOCTOR, Step.ERASURE]
 
 
 @dataclass(frozen=True)
@@ -96,4 +101,4 @@ def make_plan(seed: int, is_short: bool) -> list[Item]:
             plan.append(Item(step, unused.pop()))
         else:
             plan.append(Item(step, None if is_short else random.choice(faults)))
-    return plan + [Item(step) for step in CLOSING]
+    return plan + [Item(step) for step in CLOSING if not (is_short and step == Step.ERASURE)]

@@ -12,16 +12,18 @@ from year.deployment.setup import Deployment
 from year.history import Call, History, Loss, Mark, Phase, Revocation, select
 from year.judge.promises import judge_history
 from year.plan import CLOSING, RUN_UNDER_FAULTS, Item, Step
-from year.steps import ceremonies, closing, disasters, neighbours, routine, volume
+from year.steps import ceremonies, closing, disasters, erasure, limits, neighbours, routine, volume
 from year.steps.context import Context
 from year.steps.faults import FAULTS
 
-STEPS: dict[Step, Callable[[Context], None]] = {
+STEPS: dict[Step, Callable[[Context], object]] = {
     Step.SERVE: routine.serve,
     Step.ROTATE_KEYS: routine.rotate_keys,
     Step.REVOCATION: routine.revoke_rights,
+    Step.LIMIT: limits.exhaust_limit,
     Step.ROTATE_ROOT: routine.rotate_root,
     Step.REPLACE_NODE: ceremonies.replace_node,
+    Step.CHANGE_MEMBERS: ceremonies.change_members,
     Step.OPERATOR_LEAVES: ceremonies.let_operator_leave,
     Step.DRILL: routine.drill,
     Step.RESTORE_DRILL: ceremonies.drill_restore,
@@ -36,6 +38,7 @@ STEPS: dict[Step, Callable[[Context], None]] = {
     Step.AUDIT: closing.check_audit_log,
     Step.REPORT: closing.check_reports,
     Step.DOCTOR: closing.check_doctor,
+    Step.ERASURE: erasure.revive_and_erase,
 }
 
 
@@ -43,6 +46,7 @@ STEPS: dict[Step, Callable[[Context], None]] = {
 class Scenario:
     binary: Path
     pkcs11_library: Path
+    founding: Path
     folder: Path
     seed: int
     history: History
@@ -59,7 +63,7 @@ class Scenario:
             self.history.add(Mark(Phase.STEP, self.place))
 
         announce()
-        self.deployment = Deployment(stack, self.binary, self.folder)
+        self.deployment = Deployment(stack, self.binary, self.folder, self.founding)
         context = Context(stack, self.deployment, self.history, self.seed, self.pkcs11_library)
         occurrences: Counter[Item] = Counter()
         for number, item in enumerate(plan, 1):

@@ -5,7 +5,7 @@ import os
 import subprocess
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lib.harness import hsm, ports, processes
@@ -89,6 +89,10 @@ class Cluster:
 
     def set_identity(self, domain_id: str, audit_key: str) -> None:
         self._base = self._base.with_env(CONCLAVE_DOMAIN=domain_id, CONCLAVE_AUDIT_KEY=audit_key)
+
+    def set_clock(self, clock: Clock) -> None:
+        """Applies to later commands, and to later starts of nodes."""
+        self._base = replace(self._base, clock=clock)
 
     def client(self, *nodes: Node) -> Client:
         start_codes = ":".join(f"{node.folder.name}/start-code" for node in nodes)

@@ -13,7 +13,12 @@ def create_token(node_folder: Path) -> None:
     (node_folder / "hsm/tokens").mkdir(parents=True)
     (node_folder / "hsm/pin").touch(0o600)
     (node_folder / "hsm/pin").write_text(PIN)
-    flags = f"--init-token --free --label {LABEL} --pin {PIN} --so-pin {PIN} --module".split()
+    add_token(node_folder, LABEL)
+
+
+def add_token(node_folder: Path, label: str) -> None:
+    """All tokens have the same PIN."""
+    flags = f"--init-token --free --label {label} --pin {PIN} --so-pin {PIN} --module".split()
     processes.check_output([tools.softhsm_util(), *flags, tools.softhsm_module()], node_folder, configure(node_folder))
 
 

@@ -50,6 +50,7 @@ def create_clients(deployment: Deployment, library: Path, newest_key: Callable[[
     return {
         "grpc": CommandLine("grpc", newest_key, app, app),
         "shop": CommandLine("shop", lambda: keys[SHOP_KEY], shop, shop),
+        "hsm": CommandLine("hsm", lambda: keys["ledger"], in_eu, in_eu),
         "eu-to-us": CommandLine("eu-to-us", lambda: keys["orders"], in_eu, in_us),
         "us-to-eu": CommandLine("us-to-eu", lambda: keys["orders"], in_us, in_eu),
         "aws": Aws(connect(eu, hosts), keys["invoices"], create_access_key(user, eu.name)),

@@ -163,7 +163,7 @@ def _for_each(workers: Sequence[Worker], task: Callable[[Worker], object]) -> No
         list(pool.map(task, workers))
 
 
-def wait_for_verdict(subject: str, call: Callable[[], Answer], *wanted: Verdict) -> None:
+def wait_for_verdict(subject: str, call: Callable[[], Answer], *wanted: Verdict) -> Answer:
     """The error has the last answer."""
     answers = []
 
@@ -175,3 +175,4 @@ def wait_for_verdict(subject: str, call: Callable[[], Answer], *wanted: Verdict)
         wait_for(subject, poll, pause_secs=RETRY_PAUSE_SECS)
     except HarnessError as error:
         raise HarnessError(f"{error}; last answer: {[it.value for it in answers[-1:]]}") from None
+    return answers[-1]

@@ -51,6 +51,7 @@ class Rights:
         self.kinds: dict[str, Callable[[str], Right]] = {
             "certificate": self._give_certificate,
             "principal": self._give_principal,
+            "suspension": self._give_until_suspension,
             "role": self._give_role,
             "grant": self._give_grant,
             "access-key": self._give_access_key,
@@ -135,6 +136,10 @@ class Rights:
     def _give_principal(self, name: str) -> Right:
         self._eu.create_principal(name, "key-user")
         return Right(name, self._encrypting(name), f"principal remove {name}", "DeletePrincipal", name)
+
+    def _give_until_suspension(self, name: str) -> Right:
+        self._eu.create_principal(name, "key-user")
+        return Right(name, self._encrypting(name), f"principal suspend {name}", "SuspendPrincipal", name)
 
     def _give_role(self, name: str) -> Right:
         self._eu.create_principal(name, "key-user")

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import shutil
 import signal
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,24 +10,24 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from lib.harness import hsm
+from lib.harness import hsm, tools
 from lib.harness.client import Client, Json, share_flags
 from lib.harness.cluster import Cluster, Node
 from lib.harness.waiting import DEADLINE_SECS, HarnessError, wait_for_value
 from year.deployment.commands import agree
 from year.deployment.network import Host, Network
-from year.deployment.safe import Safe
+from year.deployment.safe import CA_KEY, Safe
 from year.deployment.storage import FileServer, mount_small_disk
 
 # Has only the role `operator`.
 OPERATOR = "alice"
 # Has all roles but `key-importer`.
 ADMIN = "admin"
+ADMIN_ROLES = ["operator", "key-administrator", "key-user", "auditor"]
 # The first asks, and the second approves.
 PEOPLE = (OPERATOR, ADMIN)
 # Only passes TLS, for the nodes of the other domain.
 LINK = "link"
-ROLES = "--role operator --role key-administrator --role key-user --role auditor"
 SHARES_NEEDED = 3
 SHARES = 5
 SIGV4_PORT = 7443
@@ -35,11 +36,19 @@ BACKUPS = "backup-server/backups"
 ARCHIVE = "archive-server/audit"
 # Has a folder for each client with a certificate of the issuing CA.
 ENROLLED = "enrolled"
+# The output of founding.py.
+FOUNDING = "founding"
 SNAPSHOT_ENTRIES = 2_000
 # A recovery skips so many log indexes.
 INDEX_GAP = 1 << 40
 # For a change of the members.
 LONG_TIMEOUT = "--timeout 300"
+# The key store, and the label of its token.
+STORE = "main"
+# Has the secret of the key store, which each new machine imports.
+STORE_SECRET = "main.secret"
+# Joins only for a while, and has no clients.
+GUEST = "guest"
 SECTIONS = """\
 [xks]
 listen = "{address}:{xks_port}"
@@ -66,13 +75,21 @@ class Domain:
     def __init__(
         self, stack: ExitStack, binary: Path, folder: Path, network: Network, region_of: Mapping[str, str]
     ) -> None:
-        """The name of `folder` is that of the domain. The region of the first node is home."""
+        """The name of `folder` is that of the domain. The region of the first node is home.
+
+        If founding.py has created the domain, `folder` has its files. Only that domain has a key store.
+        """
         self.name = folder.name
         self.folder = folder
         self.region_of = region_of
         self.regions = list(dict.fromkeys(region_of.values()))
         self.hosts = {name: network.add_host(name) for name in region_of}
-        self.cluster = Cluster(stack, binary, folder, [OPERATOR, ADMIN, LINK])
+        self._guest_host = network.add_host(f"{self.name}-{GUEST}")
+        self._is_founded = (folder / FOUNDING).exists()
+        if self._is_founded:
+            self._unpack_safe()
+        self.cluster = Cluster(stack, binary, folder, [OPERATOR, ADMIN], has_ca=self._is_founded)
+        self.cluster.client().call(f"pki issue client {LINK} --dir pki")
         self.safe = Safe(folder)
         self.backup_server = FileServer(stack, (folder / BACKUPS).parent)
         self.archive_server = FileServer(stack, (folder / ARCHIVE).parent)
@@ -126,7 +143,27 @@ class Domain:
         self._audit_key = created["audit_verifier_key"]
         self._set_id(created["domain_id"])
         self.settle()
-        self.operator.call(f"principal create {ADMIN} {ROLES}")
+        self.operator.call(f"principal create {ADMIN} {' '.join(f'--role {role}' for role in ADMIN_ROLES)}")
+        self.prove_shares()
+
+    def adopt(self, linked: "Domain") -> None:
+        """Starts the nodes from the disks and the tokens that founding.py has saved."""
+        self._linked = linked
+        founding = self.folder / FOUNDING
+        for location in (BACKUPS, ARCHIVE):
+            shutil.copytree(founding / Path(location).name, self.folder / location, dirs_exist_ok=True)
+        for name, host in self.hosts.items():
+            folder = (founding / name).rename(self.folder / self._new_machine(name))
+            (folder / "data").rename(founding / name)
+            self.nodes[name] = self._equip(self.cluster.adopt_node(name, folder.name, host.address), host)
+            shutil.copytree(founding / name, folder / "disk/data", dirs_exist_ok=True)
+        lines = (founding / "safe/domain.env").read_text().splitlines()
+        variables = dict(line.removeprefix("export ").split("=", 1) for line in lines if "CONCLAVE_" in line)
+        self._audit_key = variables["CONCLAVE_AUDIT_KEY"].strip("'\"")
+        self._set_id((founding / "safe/domain-id").read_text().strip())
+        shutil.rmtree(founding)
+        self.cluster.start(*self.nodes.values())
+        self.settle()
         self.prove_shares()
 
     def create_principal(self, name: str, role: str, people: tuple[str, str] = PEOPLE) -> Client:
@@ -153,9 +190,25 @@ class Domain:
 
     def install(self, name: str) -> Node:
         """Prepares a new machine at the address of the old one, with a new certificate, HSM and disk."""
-        host = self.hosts[name]
-        node = self.cluster.create_node(name, f"{name}-{next(self._machines)}", host.address, self.region_of[name])
+        self.nodes[name] = self._create_machine(name, self.hosts[name], self.region_of[name])
+        return self.nodes[name]
+
+    def start_guest(self, region: str) -> Node:
+        """Starts a further machine, which stays out of `nodes`."""
+        node = self._create_machine(GUEST, self._guest_host, region)
+        self.cluster.start(node)
+        return node
+
+    def _create_machine(self, name: str, host: Host, region: str) -> Node:
+        node = self.cluster.create_node(name, self._new_machine(name), host.address, region)
         hsm.create_token(node.folder)
+        return self._equip(node, host)
+
+    def _new_machine(self, name: str) -> str:
+        return f"{name}-{next(self._machines)}"
+
+    def _equip(self, node: Node, host: Host) -> Node:
+        """Gives a node with a certificate and a seal its empty disk, its configuration and its key store."""
         mount_small_disk(node.folder / "disk")
         (node.folder / "disk/data").mkdir(mode=0o700)
         (node.folder / "data").symlink_to("disk/data")
@@ -163,8 +216,14 @@ class Domain:
         node.launcher = host.launcher
         node.sigv4 = f"{host.address}:{SIGV4_PORT}"
         locations = {"backups": self.folder / BACKUPS, "archive": self.folder / ARCHIVE}
-        node.sections = SECTIONS.format(name=name, address=host.address, xks_port=XKS_PORT, **locations)
+        node.sections = SECTIONS.format(name=node.name, address=host.address, xks_port=XKS_PORT, **locations)
+        if self._is_founded:
+            node.sections += f'[key_stores.{STORE}]\nmodule = "{tools.softhsm_module()}"\ntoken_label = "{STORE}"\n'
         node.configure(SNAPSHOT_ENTRIES)
+        if self._is_founded:
+            hsm.add_token(node.folder, STORE)
+            source = f"--pin-file {node.folder.name}/hsm/pin --in {STORE_SECRET}"
+            self.call_on_machine(node, f"hsm create-key --label {STORE}.default {source}")
         if self._linked:
             folder = node.folder / "links" / self._linked.name
             folder.mkdir(parents=True)
@@ -174,12 +233,11 @@ class Domain:
                 f"{LINK}.key": "client.key",
             }.items():
                 shutil.copy(self._linked.folder / "pki" / source, folder / target)
-        self.nodes[name] = node
         return node
 
     def call_on_machine(self, node: Node, line: str) -> Json:
         """Runs a command with the configuration, the HSM and the network of a stopped node."""
-        client = replace(self.operator, launcher=node.launcher).with_env(**hsm.configure(node.folder))
+        client = replace(self.cluster.client(node), launcher=node.launcher).with_env(**hsm.configure(node.folder))
         return client.call(f"{line} --config {node.folder.name}/conclave.toml")
 
     def start_new_machines(self, names: Sequence[str]) -> tuple[Client, str]:
@@ -268,6 +326,16 @@ class Domain:
             return {name: link[name] for name in settled}
 
         wait_for_value(f"the link of {self.name} to settle", observe, settled)
+
+    def _unpack_safe(self) -> None:
+        founding = self.folder / FOUNDING
+        (founding / "pki").rename(self.folder / "pki")
+        (founding / "safe/ca.key").rename(self.folder / CA_KEY)
+        (self.folder / "shares-1").mkdir(mode=0o700)
+        for share in founding.glob("safe/operator-share-*"):
+            share.rename(self.folder / "shares-1" / share.name)
+        (self.folder / STORE_SECRET).touch(0o600)
+        (self.folder / STORE_SECRET).write_text(os.urandom(32).hex())
 
     def _find_complaints(self, status: Json) -> Iterator[str]:
         ready = [

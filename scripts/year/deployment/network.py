@@ -9,7 +9,8 @@ from pathlib import Path
 from lib.harness import processes
 from lib.harness.waiting import wait_for
 
-SUBNET = "10.77.0"
+# The first hosts get the addresses of the machines on which founding.py runs.
+SUBNET = "192.0.2"
 
 
 @dataclass(frozen=True)
@@ -23,12 +24,12 @@ class Host:
         return processes.check_output([*self.launcher, *line.split()], Path("/"))
 
 
-CLIENTS = Host("the host of the clients", f"{SUBNET}.1")
+CLIENTS = Host("the host of the clients", f"{SUBNET}.254")
 
 
 class Network:
     def __init__(self) -> None:
-        self._numbers = itertools.count(2)
+        self._numbers = itertools.count(1)
         CLIENTS.run("ip link add bridge0 up type bridge")
         # Otherwise the bridge takes the lowest address of its ports, and so changes it with each new host.
         CLIENTS.run("ip link set bridge0 address 02:00:00:00:00:01")

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 
 from lib.harness import kmip
@@ -10,15 +11,13 @@ from lib.harness.issuer import ISSUER_FLAGS, Issuer
 from lib.harness.waiting import wait_for, wait_for_value
 from year.deployment import agent
 from year.deployment.commands import insist
-from year.deployment.domain import PEOPLE, Domain
+from year.deployment.domain import FOUNDING, PEOPLE, STORE, Domain
 from year.deployment.network import Network
 
 HOME_NODES = ["n1", "n2"]
 STANDBY = "n3"
 EU_NODES = dict.fromkeys(HOME_NODES, "frankfurt") | {STANDBY: "paris"}
 US_NODES = dict.fromkeys(["u1", "u2", "u3"], "virginia")
-# Half of a lifetime must outlast the longest step.
-LIFETIMES = "--client-lifetime 15m --node-lifetime 10m"
 # Enrols with a token, and so has only certificates of the issuing CA.
 APP = "app"
 ISSUER = "ci"
@@ -35,6 +34,7 @@ RULE = f'[residency.{RULE_NAME}]\nregions = {json.dumps(PINNED_REGIONS)}\ntag = 
 KEYS = {
     "invoices": f"--tag {PIN_TAG}",
     "orders": "--multi-region",
+    "ledger": f"--hsm {STORE}",
     "xks": "",
     "transit/app": "",
     "kubernetes": "",
@@ -42,23 +42,41 @@ KEYS = {
     "oaep": "--spec RSA_2048 --usage ENCRYPT_DECRYPT",
 }
 SHOP_KEY = "cards"
+SHRED_TAG = "shred=yes"
+DOOMED_PLAINTEXT = b"the data of a former customer"
+
+
+@dataclass(frozen=True)
+class DoomedKey:
+    """A key that waits for its deletion, with the dates that the cluster has announced."""
+
+    key_id: str
+    ciphertext_file: str
+    deletion_ms: int
+    erased_by_ms: int
 
 
 class Deployment:
     """The domain `eu` with 2+1 nodes and two accounts, the linked domain `us`, and an agent."""
 
-    def __init__(self, stack: ExitStack, binary: Path, folder: Path) -> None:
+    def __init__(self, stack: ExitStack, binary: Path, folder: Path, founding: Path) -> None:
+        """`founding` is the output of founding.py, and is used up."""
         network = Network()
+        (folder / "eu").mkdir()
+        founding.rename(folder / "eu" / FOUNDING)
         self.eu = Domain(stack, binary, folder / "eu", network, EU_NODES)
         self.us = Domain(stack, binary, folder / "us", network, US_NODES)
         self.issuer = Issuer()
-        self.eu.initialize("standby", linked=self.us)
+        self.eu.adopt(linked=self.us)
         self.us.initialize("zone", linked=self.eu)
         for domain in (self.eu, self.us):
             _require_journal(domain)
         self.link()
-        self._add_shop()
-        self._enable_issuing_ca()
+        self.eu.admin.call(f"hsm connect {STORE} --pin-file {self.eu.nodes[STANDBY].folder.name}/hsm/pin")
+        self._give_shop_roles()
+        for node in self.eu.nodes.values():
+            wait_for(f"{node.name} to renew its certificate", (node.folder / "data/renewed-tls.pem").exists)
+        self.eu.admit(APP, "key-user")
         self._add_issuer()
         self.eu.admin.write("rules/residency.toml", RULE)
         self.eu.admin.call("apply -f rules --yes")
@@ -70,6 +88,8 @@ class Deployment:
         self.eu.admin.call(f"key replicate orders --to {self.us.name}")
         insist(self.us.admin, f"key describe {self.keys['orders']}")
         wait_until_enabled(self.us.admin, self.keys["orders"])
+        self.eu.operator.call(f"access set --deletion-protection-except {SHRED_TAG}")
+        self.doomed_keys = [self._doom_key(name) for name in ("revived", "erased")]
         self.agent = agent.Agent(stack, self.eu, self.keys)
         self._start_agent()
 
@@ -111,31 +131,25 @@ class Deployment:
         self.eu.operator.as_principal(people[0]).call(f"role create {name} --policy use.json")
         self.eu.agree(people, f"role trust {name} --issuer {ISSUER} --subject {name}")
 
-    def _enable_issuing_ca(self) -> None:
-        operator = self.eu.operator
-        operator.call("certificate ca request --out issuing-ca.csr")
-        operator.call("pki sign-ca --dir pki --request issuing-ca.csr --out issuing-ca.pem --nodes")
-        people = " ".join(f"--person {name}" for name in (*PEOPLE, *SHOP_PEOPLE))
-        terms = f"{LIFETIMES} --enrolment two-person {people} --tokens first-operators"
-        operator.call(f"certificate ca enable --in issuing-ca.pem {terms} {self.eu.shares}")
-        for node in self.eu.nodes.values():
-            wait_for(f"{node.name} to renew its certificate", (node.folder / "data/renewed-tls.pem").exists)
-        self.eu.admit(APP, "key-user")
+    def _doom_key(self, name: str) -> DoomedKey:
+        admin = self.eu.admin
+        key = create_key(admin, f"--tag {SHRED_TAG}")
+        admin.write(name, DOOMED_PLAINTEXT)
+        admin.call(f"encrypt {key} --in {name} --out {name}.enc")
+        dates = admin.call(f"key schedule-deletion {key} --days 7")
+        return DoomedKey(key, f"{name}.enc", dates["deletion_ms"], dates["erased_by_ms"])
 
     def _add_issuer(self) -> None:
         admin = self.eu.admin
         admin.write("jwks.json", self.issuer.key_set())
-        admin.write("use.json", policy({"Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"]}))
+        # No workload reaches this limit, but its counts pass through every fault and disaster.
+        limit = limit_uses("Counted", "Deny", 1_000_000)
+        admin.write("use.json", policy({"Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"]}, limit))
         admin.call(f"issuer add {ISSUER} {ISSUER_FLAGS} --keys jwks.json --trusts two-person {self.eu.shares}")
 
-    def _add_shop(self) -> None:
-        operator = self.eu.operator
-        colleague = SHOP_PEOPLE[1]
-        operator.call(f"account create {SHOP} --id {SHOP_ID} --operator {SHOP_OPERATOR} --operator {colleague}")
-        for name in SHOP_PEOPLE:
-            operator.call(f"pki issue client {name} --dir pki")
+    def _give_shop_roles(self) -> None:
         roles = "--role operator --role key-administrator --role auditor"
-        operator.as_principal(colleague).call(f"principal set-roles {SHOP_OPERATOR} {roles}")
+        self.eu.operator.as_principal(SHOP_PEOPLE[1]).call(f"principal set-roles {SHOP_OPERATOR} {roles}")
 
     def _start_agent(self) -> None:
         self.eu.admin.write("kmip.json", policy({"Effect": "Allow", "Action": kmip.ACTIONS}))
@@ -152,6 +166,12 @@ def create_key(client: Client, flags: str = "") -> str:
     key_id: str = client.call(f"key create {flags}")["key_id"]
     wait_until_enabled(client, key_id)
     return key_id
+
+
+def limit_uses(sid: str, effect: str, uses: int) -> Json:
+    """A statement of a policy."""
+    condition = {"NumericGreaterThanEquals": {"conclave:UsesInHour": uses}}
+    return {"Sid": sid, "Effect": effect, "Action": ["kms:Encrypt", "kms:Decrypt"], "Condition": condition}
 
 
 def wait_until_enabled(client: Client, key_id: str) -> None:

@@ -12,6 +12,8 @@ VIOLATIONS_SHOWN = 5
 class Promise(StrEnum):
     CIPHERTEXTS = "every acknowledged ciphertext decrypts, unless the stated loss covers it"
     RIGHTS = "no revoked right works"
+    LIMITS = "a limit is exact"
+    ERASURE = "a destroyed key is erased by its date, with a receipt"
     BORDERS = "no pinned key crosses a border"
     AUDIT = "the audit log verifies, and is complete"
     REPORT = "the report has every change of rights"

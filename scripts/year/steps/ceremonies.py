@@ -2,10 +2,12 @@
 
 import shutil
 
+from lib.harness import hsm
 from year.clients.rights import Right
 from year.deployment.commands import insist
-from year.deployment.domain import BACKUPS, OPERATOR
+from year.deployment.domain import BACKUPS, GUEST, LONG_TIMEOUT, OPERATOR
 from year.steps.context import Context
+from year.steps.faults import killed
 from year.steps.routine import DRILL_FLAGS
 
 
@@ -17,6 +19,24 @@ def replace_node(context: Context) -> None:
     operator, arguments = context.eu.start_new_machines([name])
     # Soon after a restart, the others may not have verified their audit history yet.
     insist(operator, f"node replace {arguments}")
+
+
+def change_members(context: Context) -> None:
+    """docs/guides/nodes.md. A node misses an admission, a removal and its new root key, and must open by itself."""
+    context.deployment.open_safes()
+    eu = context.eu
+    absent = context.random.choice(eu.serving)
+    with killed(eu, absent) as proof:
+        context.note(proof)
+        guest = eu.start_guest(eu.region_of[absent])
+        member = eu.nodes[eu.serving[0]]
+        operator = eu.cluster.client(member, guest).at(member.api)
+        operator.call(f"node add {GUEST}={guest.peer} {eu.shares} {LONG_TIMEOUT}")
+        context.load.encrypt_with_all()
+        # A removal waits for the verified audit history too.
+        insist(operator, f"node remove {GUEST} {LONG_TIMEOUT}")
+        guest.stop()
+        context.load.encrypt_with_all()
 
 
 def let_operator_leave(context: Context) -> None:
@@ -43,5 +63,8 @@ def drill_restore(context: Context) -> None:
     """docs/guides/drills.md"""
     context.deployment.open_safes()
     eu = context.eu
-    source = f"--from {BACKUPS} --key {context.deployment.keys['invoices']} --region {eu.regions[0]}"
-    eu.admin.call(f"drill restore {source} {DRILL_FLAGS} {eu.shares}")
+    source = f"--from {BACKUPS} --key {context.deployment.keys['ledger']} --region {eu.regions[0]}"
+    # The token of a node stands in for a spare one.
+    machine = eu.nodes[eu.serving[0]].folder
+    stores = f"--key-stores {machine.name}/conclave.toml"
+    eu.admin.with_env(**hsm.configure(machine)).call(f"drill restore {source} {stores} {DRILL_FLAGS} {eu.shares}")

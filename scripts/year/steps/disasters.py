@@ -22,6 +22,7 @@ from year.history import Mark, Phase, Verdict
 from year.judge.invariants import read_losses
 from year.judge.promises import Promise, judge_history, require
 from year.steps.context import Context
+from year.steps.limits import check_exhausted, exhaust_limit
 from year.steps.routine import SYMMETRIC_KEYS, rotate
 
 # The old nodes ask for their removal every 5 s. Only a node that never stops reaches the limit.
@@ -32,11 +33,13 @@ def promote(context: Context) -> None:
     """The home region is only cut off, and the journal has its last changes. So none of them may be lost."""
     eu = context.eu
     witness = context.rights.give("role")
+    limited = exhaust_limit(context)
     border = _leave_standby_behind(context)
     from_clients = Cut(eu.hosts_of(HOME_NODES), [CLIENTS])
     from_link = Cut(eu.hosts_of(HOME_NODES), list(context.us.hosts.values()))
     _promote_standby(context, has_journal=True)
     _repair(context, _list_lost_changes(context), is_replayed=True)
+    check_exhausted(context, limited)
     context.rights.revoke(witness)
 
     # An application would reach the old group now, which is the case that the guide cannot prevent.

@@ -11,7 +11,7 @@ from year.steps.context import Context
 
 @contextmanager
 def kill_leader(context: Context) -> Iterator[str]:
-    with _killed(context.eu, context.eu.settle()["leader"]) as proof:
+    with killed(context.eu, context.eu.settle()["leader"]) as proof:
         yield proof
 
 
@@ -19,7 +19,7 @@ def kill_leader(context: Context) -> Iterator[str]:
 def kill_follower(context: Context) -> Iterator[str]:
     domain = context.random.choice([context.eu, context.eu, context.us])
     leader = domain.settle()["leader"]
-    with _killed(domain, context.random.choice([name for name in domain.serving if name != leader])) as proof:
+    with killed(domain, context.random.choice([name for name in domain.serving if name != leader])) as proof:
         yield proof
 
 
@@ -68,7 +68,7 @@ def kill_agent(context: Context) -> Iterator[str]:
 
 
 @contextmanager
-def _killed(domain: Domain, name: str) -> Iterator[str]:
+def killed(domain: Domain, name: str) -> Iterator[str]:
     domain.kill(name)
     with _without(domain, name):
         yield f"{name} is killed"
