@@ -19,6 +19,7 @@ from year.deployment.setup import ISSUER, SHOP, SHOP_ID, SHOP_KEY, SHOP_PEOPLE, 
 from year.history import Call, History, Operation, Revocation, Verdict
 
 MESSAGE = "message"
+SUSPEND_PRINCIPAL = "SuspendPrincipal"
 
 # The lost changes that a recovery lists.
 Changes = Sequence[Mapping[str, str]]
@@ -85,6 +86,10 @@ class Rights:
         for node in self._eu.serving:
             self._wait_for_answer(right, node)
 
+    def remove_suspended_principals(self) -> None:
+        for right in (it for it in self._revoked if it.action == SUSPEND_PRINCIPAL):
+            self._eu.admin.call(f"principal remove {right.name}")
+
     def find_undone_revocations(self, changes: Changes) -> list[str]:
         return [f"the revocation of {it.name} is undone" for it in self._revoked if it.find_revocations(changes)]
 
@@ -139,7 +144,7 @@ class Rights:
 
     def _give_until_suspension(self, name: str) -> Right:
         self._eu.create_principal(name, "key-user")
-        return Right(name, self._encrypting(name), f"principal suspend {name}", "SuspendPrincipal", name)
+        return Right(name, self._encrypting(name), f"principal suspend {name}", SUSPEND_PRINCIPAL, name)
 
     def _give_role(self, name: str) -> Right:
         self._eu.create_principal(name, "key-user")

@@ -72,6 +72,8 @@ def check_reports(context: Context) -> None:
 
 
 def check_doctor(context: Context) -> None:
+    """A suspension of a principal is an open incident, which only people can close."""
+    context.rights.remove_suspended_principals()
     for domain in (context.eu, context.us):
         _wait_until_healthy(context, domain)
 
