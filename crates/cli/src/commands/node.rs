@@ -74,7 +74,7 @@ pub(crate) enum MemberCommand {
     },
     /// Remove a node. The other nodes refuse its connections and get shares of a new root key.
     ///
-    /// If the cluster's first issuing CA has renewed nodes, and was enabled under version 0.6 or later,
+    /// If the cluster's first issuing CA has renewed nodes, and was enabled at feature level 26 or higher,
     /// the removal also revokes the certificates that the node has used.
     #[command(mut_args(require_compromised))]
     Remove {
