@@ -98,7 +98,7 @@ pub use neighbours::{archive_neighbour, directory_neighbour};
 #[cfg(target_os = "linux")]
 pub use repository::Repository;
 #[cfg(target_os = "linux")]
-pub use retention::{BackupFacts, Fate, Pruned, Question, Retention};
+pub use retention::{BackupFacts, Fate, Keep, Pruned, Question, Retention};
 #[cfg(feature = "s3")]
 pub use s3::xml as s3_xml;
 #[cfg(target_os = "linux")]

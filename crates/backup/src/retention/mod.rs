@@ -4,13 +4,12 @@ mod rules;
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::num::NonZero;
 use std::time::{Duration, SystemTime};
 
 use conclave_archive::listing::{Form, PARTIAL, StoredObject};
 use futures::future::join_all;
 
-pub use self::rules::{BackupFacts, Fate, Question, Retention};
+pub use self::rules::{BackupFacts, Fate, Keep, Question, Retention};
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
 use crate::journal::{JOURNAL_FOLDER, JournalCoverage};
@@ -68,7 +67,7 @@ impl Repository {
     pub async fn prune(
         &self,
         new: &CreatedBackup,
-        keep: NonZero<usize>,
+        keep: impl Into<Keep>,
     ) -> Result<Pruned, BackupError> {
         let catalog = self.catalog().await?;
         if let Some(later) = catalog.get(&new.manifest.id).and_then(|it| it.superseded_by.clone()) {

@@ -3,8 +3,9 @@
 //! An object of another history stays unless the new history has taken it over, because it may have
 //! keys that no backup has. If it has only keys, it also needs the backup with its domain key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
+use std::time::Duration;
 
 use conclave_planted_bugs::Bug;
 use conclave_proto::record::LogRange;
@@ -15,13 +16,47 @@ use crate::create::CreatedBackup;
 use crate::journal::{Journal, JournalCoverage, JournalFault, JournalProblem};
 use crate::manifest::{Manifest, SignedManifest};
 
+/// How many backups stay.
+#[derive(Clone, Copy, Debug)]
+pub struct Keep {
+    /// The number of backups, with the new one.
+    pub count: NonZero<usize>,
+    /// Backups for the same operator shares count as one if they began less than this apart. After
+    /// an outage, every node makes one at once, and these must not displace all older backups.
+    pub spacing: Duration,
+}
+
+impl From<NonZero<usize>> for Keep {
+    fn from(count: NonZero<usize>) -> Self {
+        Self { count, spacing: Duration::ZERO }
+    }
+}
+
+/// When, and for which operator shares, a backup was made.
+#[derive(Clone, Copy)]
+struct Occasion {
+    time_ms: u64,
+    operator_generation: u64,
+}
+
+impl Occasion {
+    fn of(backup: &Manifest) -> Self {
+        Self { time_ms: backup.checkpoint.time_ms, operator_generation: backup.operator_generation }
+    }
+
+    fn is_near(self, other: Self, spacing: Duration) -> bool {
+        self.operator_generation == other.operator_generation
+            && Duration::from_millis(self.time_ms.abs_diff(other.time_ms)) < spacing
+    }
+}
+
 /// One run of the retention. It decides about the older backups, newest first, and then about the objects.
 pub struct Retention<'a> {
     new: &'a CreatedBackup,
     catalog: &'a Catalog,
-    keep: NonZero<usize>,
-    /// The ids of the backups that count towards `keep`.
-    counted: BTreeSet<String>,
+    keep: Keep,
+    /// The backups that count towards `keep`, by id.
+    counted: BTreeMap<String, Occasion>,
     /// The ids of the backups that open uncovered objects of other histories.
     needed: BTreeSet<String>,
     /// Every staying backup covers the objects of the new history up to this log index. `None` if a
@@ -93,7 +128,7 @@ impl<'a> Retention<'a> {
     pub fn new(
         new: &'a CreatedBackup,
         catalog: &'a Catalog,
-        keep: NonZero<usize>,
+        keep: impl Into<Keep>,
         others: Journal,
     ) -> Result<Self, JournalProblem> {
         let is_unread = |it: &JournalProblem| {
@@ -109,8 +144,8 @@ impl<'a> Retention<'a> {
         Ok(Self {
             new,
             catalog,
-            keep,
-            counted: BTreeSet::from([new.manifest.id.clone()]),
+            keep: keep.into(),
+            counted: BTreeMap::from([(new.manifest.id.clone(), Occasion::of(&new.manifest))]),
             needed: with_only_keys.map(|object| object.backup).collect(),
             covered_index: Some(new.manifest.log_index),
             earliest_other_index: u64::MAX,
@@ -161,13 +196,13 @@ impl<'a> Retention<'a> {
 
     fn find_fate(&mut self, old: &Manifest, facts: BackupFacts) -> Result<Fate, Question> {
         // The copy of a kept backup under the other root stays too, and does not count.
-        if self.counted.contains(&old.id) {
+        if self.counted.contains_key(&old.id) {
             return Ok(Fate::Stays);
         }
         if self.needed.contains(&old.id) {
             return Ok(Fate::OpensObjects);
         }
-        let has_room = self.counted.len() < self.keep.get();
+        let has_room = self.counted.len() < self.keep.count.get();
         let is_same_history = self.is_same_history(old);
         if !(is_same_history && has_room) {
             let is_log_continued = facts.is_log_continued.ok_or(Question::IsLogContinued)?;
@@ -181,8 +216,10 @@ impl<'a> Retention<'a> {
         if !has_room {
             return Ok(Fate::Expires);
         }
-        if !old.heals && facts.is_intact.ok_or(Question::IsIntact)? {
-            self.counted.insert(old.id.clone());
+        let occasion = Occasion::of(old);
+        let is_repetition = self.counted.values().any(|it| it.is_near(occasion, self.keep.spacing));
+        if !old.heals && !is_repetition && facts.is_intact.ok_or(Question::IsIntact)? {
+            self.counted.insert(old.id.clone(), occasion);
         }
         Ok(Fate::Stays)
     }

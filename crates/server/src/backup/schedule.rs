@@ -244,7 +244,7 @@ impl BackupJob<'_> {
             return Ok(());
         }
         let Pruned { deleted, kept, keeps_versions } =
-            repository.prune(created, self.schedule.keep).await?;
+            repository.prune(created, self.schedule.to_keep()).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
         for (id, reason) in kept {
             info!(%location, id, reason, "the retention keeps this backup until you delete its manifest");

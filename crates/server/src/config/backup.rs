@@ -4,7 +4,7 @@ use std::num::NonZero;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave_backup::Location;
+use conclave_backup::{Keep, Location};
 use serde::Deserialize;
 
 use crate::config::error::{ConfigError, Warnings, check_duration, check_range};
@@ -37,7 +37,17 @@ const STAGGER_ALLOWANCE: Duration = Duration::from_secs(12 * 3_600);
 impl BackupSchedule {
     /// The age at which the member with this rank among the voters makes the next backup.
     pub(crate) fn due_after(&self, rank: usize) -> Duration {
-        self.every + STAGGER_MAX.min(self.every / 10) * rank as u32
+        self.every + self.head_start() * rank as u32
+    }
+
+    /// The head starts do not help once a backup is overdue for all members. So the backups that
+    /// begin within one head start count as one.
+    pub(crate) fn to_keep(&self) -> Keep {
+        Keep { count: self.keep, spacing: self.head_start() }
+    }
+
+    fn head_start(&self) -> Duration {
+        STAGGER_MAX.min(self.every / 10)
     }
 
     /// How long a backup stays: `keep` times `every`, unless the head starts add up to much more.

@@ -7,6 +7,7 @@ mod survey;
 use std::fs;
 use std::num::NonZero;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use conclave_audit::{Checkpoint, Head, Origin, VerifierKey};
 use conclave_crypto::{Key, SigningKey, sha256};
@@ -25,7 +26,7 @@ use crate::create::CreatedBackup;
 use crate::location::Location;
 use crate::manifest::{FORMAT, Manifest, SignedManifest, encode_manifest};
 use crate::repository::Repository;
-use crate::retention::{BackupFacts, Fate, Retention};
+use crate::retention::{BackupFacts, Fate, Keep, Retention};
 
 const ORIGINAL: LastRecovery = LastRecovery { time_ms: 0, log_index: 0 };
 const RECOVERED: LastRecovery = LastRecovery { time_ms: 4, log_index: 2 * INDEX_GAP };
@@ -365,6 +366,33 @@ async fn an_object_goes_only_when_every_remaining_backup_covers_it() {
     let of_other_cluster = Signer::first(9).object(&content(12, None));
     site.put(of_other_cluster.name, &of_other_cluster.file);
     assert_eq!(site.prune(&new).await, [12, 25]);
+}
+
+#[tokio::test]
+async fn backups_that_nodes_make_at_once_count_as_one() {
+    let site = Site::new();
+    // The numbers are also the seconds.
+    let backups = [10, 20, 30, 40, 41, 42].map(|entry| site.add_backup(ORIGINAL, entry));
+    let catalog = site.repository.catalog().await.unwrap();
+    let facts = BackupFacts { is_log_continued: Some(Some(true)), is_intact: Some(true) };
+    // Any of the three nodes may be the one that deletes.
+    for own in &backups[3..] {
+        let new = created(own.clone(), ORIGINAL, up_to(own.log_index));
+        for (spacing_secs, expected) in [(5, &[10][..]), (1, &[30, 20, 10])] {
+            let spacing = Duration::from_secs(spacing_secs);
+            let keep = Keep { count: NonZero::new(3).unwrap(), spacing };
+            let others = site.read(&up_to(0)).await;
+            let mut retention = Retention::new(&new, &catalog, keep, others).unwrap();
+            let mut expired = Vec::new();
+            for old in backups.iter().rev() {
+                let signed = site.repository.manifest(&old.id).await.unwrap();
+                if retention.decide(&signed, facts).unwrap() == Fate::Expires {
+                    expired.push(old.log_index);
+                }
+            }
+            assert_eq!(expired, expected, "after {}, with {keep:?}", own.log_index);
+        }
+    }
 }
 
 #[tokio::test]
