@@ -112,8 +112,8 @@ impl Cluster<'_> {
         &self,
         status: &StatusResponse,
     ) -> Result<ClusterFacts, CliError> {
-        // An older node does not tell which nodes were removed.
-        if answering_node(status).is_none_or(|node| node.feature_level < Feature::LEVEL_MAX) {
+        // A node from before this feature's release does not tell which nodes were removed.
+        if answering_node(status).is_none_or(|node| !Feature::FileSeal.is_in(node.feature_level)) {
             return Err(CliError::NotDone(
                 "the nodes run an older version than this command; upgrade them first (guides/upgrade.md)".to_owned(),
             ));
