@@ -85,9 +85,7 @@ fn main() -> ExitCode {
         Command::Dev(args) => dev::run(&args),
         #[cfg(target_os = "linux")]
         Command::Server(args) => server::run(&app, &args).map(|()| ExitCode::SUCCESS),
-        command => tokio::runtime::Builder::new_multi_thread()
-            .enable_all()
-            .build()
+        command => build_runtime(&command)
             .map_err(CliError::Runtime)
             .and_then(|runtime| runtime.block_on(run(&app, command)))
             .map(|()| ExitCode::SUCCESS),
@@ -110,6 +108,16 @@ fn main() -> ExitCode {
     };
     conclave_neighbour::stderr::flush_before_exit();
     code
+}
+
+fn build_runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if let Command::Agent(args) = command
+        && let Some(threads) = agent::choose_worker_threads(args)
+    {
+        builder.worker_threads(threads);
+    }
+    builder.enable_all().build()
 }
 
 async fn run(app: &App, command: Command) -> Result<(), CliError> {

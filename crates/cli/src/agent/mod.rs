@@ -7,6 +7,7 @@ mod domains;
 mod kmip_args;
 mod pkcs11;
 mod protocol;
+mod threads;
 
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use serde_json::json;
 pub(crate) use self::args::AgentArgs;
 pub(crate) use self::domains::Domains;
 use self::protocol::Protocol;
+pub(crate) use self::threads::choose_worker_threads;
 use crate::service::{self, log};
 use crate::{app::App, error::CliError};
 
