@@ -63,6 +63,7 @@ DOC_TESTS = "checks_cargo test --workspace --doc --locked --profile checks --qui
 PREVIOUS_RELEASE = re.findall(r"^\| [\d.]+ \| `(\w+)` ", (ROOT / "docs/compatibility.md").read_text(), re.MULTILINE)[0]
 # The tests that `test_core` of lib/test-build.sh leaves out.
 NOT_IN_README = "not (binary(=it) or binary(=promises)) or test(simulator::)"
+MODELS = "(package(conclave-models) - test(planted))"
 # The harness would take the earlier verdicts.
 CLEAR_VERDICTS = 'rm -rf "$target/jepsen-short"'
 
@@ -110,7 +111,7 @@ STEPS = [
     Check(
         "models",
         "CONCLAVE_FULL_BOUNDS=1 test_threads=$(nproc) run_tests soak --success-output final"
-        " --filterset 'package(conclave-models) - test(planted)'",
+        f" --filterset '{MODELS}'",
         "the models of our own protocols, with their full bounds",
         uses_binary=False,
     ),
@@ -204,7 +205,7 @@ class Search:
 
 
 SEARCHES = [
-    Search("replicas", "replica", "^search::", 300),
+    Search("replicas", "replica", "^search::|::a_rewrite_keeps_each_record", 300),
     Search("model", "kms", "::histories_keep_the_invariants", 300),
     Search("histories", "history", "^search::no_history_breaks", 180),
     Search("trims", "archive", "^search::no_archive_loses", 60),
@@ -331,7 +332,8 @@ def fill_in(checks: Iterable[Check]) -> list[Check]:
 
 LARGE = [module for module in MODULES if module.sizes]
 TIMED = [module for module in MODULES if module.is_timed]
-OTHER_TESTS = f"not (test(/^neighbours::table::/) or {match_any([*LARGE, *TIMED, AWS, SIEM])})"
+OTHER_TESTS = f"not (test(/^neighbours::table::/) or {MODELS} or {match_any([*LARGE, *TIMED, AWS, SIEM])})"
+KEY_STORE_RUN = "jepsen run --workload key-stores --fault partition --nodes 3 --rounds 8 --seed $seed"
 # These take half of the time of all lanes.
 SLOW_LANES = "long/kubernetes long/last_state long/pkcs11_check"
 
@@ -347,10 +349,9 @@ OTHER_VERSIONS = stage(
     "build",
     fill_in(
         [
-            Check("next-version", "build_next_version", uses_binary=False),
             Check(
-                "previous-release",
-                f"scripts/compatibility/build-release --unoptimized {PREVIOUS_RELEASE}",
+                "other-versions",
+                f"build_next_version; scripts/compatibility/build-release --unoptimized {PREVIOUS_RELEASE}",
                 uses_binary=False,
             ),
         ]
@@ -369,6 +370,7 @@ RELEASE = [
         [replace(search.to_check(search.seconds), is_required=True) for search in SEARCHES],
         [check for check in TEST_BUILDS if check.name in ("build/tools", "build/searches")],
     ),
+    *stage("search", [replace(step("models"), is_required=True)], TEST_BUILDS),
     *PROFILE,
     *PACKAGES,
     *stage(
@@ -396,7 +398,7 @@ RELEASE = [
     *stage(
         "faults",
         [
-            Check("runs", f"fault_runs $seed 0 {FAULTS}", track="main"),
+            Check("runs", f"fault_runs $seed 0 {FAULTS}; {KEY_STORE_RUN}", track="main"),
             Check("year", YEAR, track="main"),
             # The harness runs these side by side. They have time limits, so they wait for the runs and the year.
             Check("regions", "jepsen regions outage promotion lossless fencing disaster", track="main"),
