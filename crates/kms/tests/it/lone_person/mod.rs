@@ -1,6 +1,7 @@
-//! A search for the lone person (P13). One person has one built-in role, and sends random sequences
-//! of all actions, with every credential that they can make. Honest colleagues remove the person's
-//! rights and restore backups in between. The `oracle` judges each request that succeeds.
+//! A search for the lone person (P13). One person has one built-in role, or the three of a small
+//! site's `admin`, and sends random sequences of all actions, with every credential that they can
+//! make. Honest colleagues remove the person's rights and restore backups in between. The `oracle`
+//! judges each request that succeeds.
 //! The person is in the first account, and in `further_account` in another.
 //! In `with_services`, the person also holds the credentials of services. In `removals`, the person
 //! keeps approvals in reserve while a colleague takes rights away. In `limits`, the person has a
@@ -193,7 +194,7 @@ impl Search {
         let mut missing = expected.to_vec();
         for seed in 0..SEQUENCES_FOR_FAULT {
             let sequence = self.begin(seed);
-            if sequence.progress.oracle.first_role != BuiltInRole::Operator {
+            if sequence.progress.oracle.first_roles != [BuiltInRole::Operator] {
                 continue;
             }
             let ended = run(sequence, seed);

@@ -26,7 +26,7 @@ const OF_EVERYBODY: [Action; 11] = [
 /// A breach of P13.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Violation {
-    /// The first role forbids the action.
+    /// The first roles forbid the action.
     ForbiddenAction(Action),
     /// The person has got a credential of another name, and no colleague has agreed.
     SecondCredential,
@@ -83,7 +83,7 @@ struct Signature {
 
 #[derive(Clone)]
 pub(super) struct Oracle {
-    pub(super) first_role: BuiltInRole,
+    pub(super) first_roles: Vec<BuiltInRole>,
     pub(super) rights: Rights,
     /// By the number of the credential.
     origins: Vec<Origin>,
@@ -99,9 +99,9 @@ pub(super) struct Oracle {
 }
 
 impl Oracle {
-    pub(super) fn new(first_role: BuiltInRole, settings: v1::AccessSettings) -> Self {
+    pub(super) fn new(first_roles: Vec<BuiltInRole>, settings: v1::AccessSettings) -> Self {
         Self {
-            first_role,
+            first_roles,
             rights: Rights {
                 has_role: true,
                 is_removed: false,
@@ -191,7 +191,7 @@ impl Oracle {
         };
         let is_in_role = match attempt.meaning {
             Meaning::Review { .. } => self.is_administrator(),
-            _ => action.roles().contains(&self.first_role),
+            _ => self.has_any(action.roles()),
         };
         let is_open = matches!(action, Action::GetCallerIdentity | Action::RenewCertificate);
         if self.rights.is_suspended && !is_open {
@@ -284,7 +284,11 @@ impl Oracle {
     }
 
     fn is_administrator(&self) -> bool {
-        matches!(self.first_role, BuiltInRole::Operator | BuiltInRole::KeyAdministrator)
+        self.has_any(&[BuiltInRole::Operator, BuiltInRole::KeyAdministrator])
+    }
+
+    fn has_any(&self, roles: &[BuiltInRole]) -> bool {
+        self.first_roles.iter().any(|role| roles.contains(role))
     }
 }
 

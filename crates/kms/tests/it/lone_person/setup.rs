@@ -27,6 +27,10 @@ const APPROVERS: [Approvers; 5] = [
     Approvers { names: &["ada", "aud", PERSON], threshold: 2 },
 ];
 
+/// The roles that `cluster up` gives to the first person of a small site.
+const OF_ADMIN: [BuiltInRole; 3] =
+    [BuiltInRole::Operator, BuiltInRole::KeyAdministrator, BuiltInRole::Auditor];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Approvers {
     names: &'static [&'static str],
@@ -48,6 +52,8 @@ enum History {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Setup {
     role: &'static str,
+    /// Whether the person has all of [`OF_ADMIN`], to which `role` belongs.
+    is_admin: bool,
     approvers: Approvers,
     history: History,
 }
@@ -70,6 +76,8 @@ impl Setups {
         let count = histories.len() - usize::from(role != BuiltInRole::Operator);
         let setup = Setup {
             role: role.name(),
+            is_admin: OF_ADMIN.contains(&role)
+                && pick(&mut SeededEntropy::from_number(seed | 1 << 62), 4) == 0,
             approvers: APPROVERS[pick(&mut choices, APPROVERS.len())],
             history: histories[pick(&mut choices, count)],
         };
@@ -87,11 +95,12 @@ impl Setup {
         let olga = Sender::Colleague(Rc::clone(&domain.colleagues.olga));
         let mut settings = domain.settings.clone();
         domain.service.entropy = SeededEntropy::new([1; 32]);
+        let roles = if self.is_admin { OF_ADMIN.to_vec() } else { vec![role] };
         let progress = Progress {
             setup: format!("{self:?}"),
             store: domain.service.store.clone(),
             now_ms: domain.start_ms,
-            oracle: Oracle::new(role, settings.clone()),
+            oracle: Oracle::new(roles.clone(), settings.clone()),
             credentials: Vec::new(),
             totp_secret: Vec::new(),
             backup: None,
@@ -101,7 +110,7 @@ impl Setup {
         let mut sequence = Sequence { domain, progress, choices: SeededEntropy::from_number(0) };
         sequence.progress.add_credential(person, None, None);
 
-        let roles = strings(&[self.role]);
+        let roles = roles.iter().map(|role| role.name().to_owned()).collect();
         let create =
             v1::CreatePrincipalRequest { name: PERSON.to_owned(), roles, ..Default::default() };
         sequence.send(&olga, &Attempt::new(create, Meaning::Plain)).response.unwrap();
