@@ -1,6 +1,7 @@
 """The facts of a node's configuration: each setting with an example, which `server --check` must accept."""
 
 import json
+import os
 import re
 import socket
 import tomllib
@@ -9,7 +10,7 @@ from pathlib import Path
 
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
-from lib.harness.client import Client, Json
+from lib.harness.client import Client, Json, encode
 from lib.harness.processes import Outcome
 
 # Settings by their dotted names. `[]` marks an array of tables.
@@ -41,11 +42,20 @@ FILES: Settings = {
     "seal.kms.ca": "ca.pem",
     "seal.kms.cert": "n1.pem",
     "seal.kms.key": "n1.key",
+    "seal.file.key_file": "seal.key",
+    "key_stores.main.module": "/bin/sh",
+    "key_stores.partner.ca": "ca.pem",
+    "key_stores.partner.cert": "n1.pem",
+    "key_stores.partner.key": "n1.key",
 }
-# `server --check` calls the KMS of a seal and its source of credentials, so no example keeps its address, and none relies
+# `server --check` may call another KMS and its source of credentials, so no example keeps its address, and none relies
 # on a default address. The checker puts a closed port of its own in the place of this word.
 CLOSED = "CLOSED_PORT"
-ADDRESSES: Settings = {"seal.kms.endpoints": [f"https://{CLOSED}"], "seal.kms.endpoint": f"http://{CLOSED}"}
+ADDRESSES: Settings = {
+    "seal.kms.endpoints": [f"https://{CLOSED}"],
+    "seal.kms.endpoint": f"http://{CLOSED}",
+    "key_stores.partner.endpoints": [f"https://{CLOSED}"],
+}
 SOURCES_WITH_ADDRESS = ("web-identity", "container", "instance-metadata")
 KEY_ARN = "arn:aws:kms:root:123456789012:key/65f306a7-4500-461a-8b08-79658aa36d0c"
 CONCLAVE_KMS: Settings = {
@@ -72,6 +82,8 @@ FURTHER_EXAMPLES = [
     ("seal.type", "kms"),
     ("seal.kms.provider", "aws"),
     ("seal.previous_kms", AWS_KMS),
+    ("seal.type", "file"),
+    ("key_stores.cloud", AWS_KMS),
 ]
 # The settings that a section needs. Of each inner dictionary, the section needs exactly one setting.
 COMPANIONS: dict[str, list[Settings]] = {
@@ -92,6 +104,7 @@ COMPANIONS: dict[str, list[Settings]] = {
     "backup.": [{"backup.to": "backups"}],
     "audit.archive_to": [{"backup.to": "backups"}],
     "audit.local_gib": [{"audit.archive_to": "archive"}, {"backup.to": "backups"}],
+    "audit.archive_expires_days": [{"audit.archive_to": "archive"}, {"backup.to": "backups"}],
     "audit.files[].": [{"audit.files[].name": "files"}, {"audit.files[].dir": "events"}],
     "audit.syslog[].": [
         {"audit.syslog[].name": "siem"},
@@ -138,6 +151,7 @@ class SettingsChecker:
         self._client.call("pki init --cluster compat --dir .")
         self._client.call("pki issue node n1 --dir . --host 127.0.0.1 --host n1.example.test")
         self._client.write("pin", "1234")
+        self._client.write("seal.key", encode(os.urandom(32)))
 
     def compare(self, released: Facts) -> list[str]:
         if (outcome := self._check({})).code != 0:

@@ -10,7 +10,7 @@ class KmsAddressTest(unittest.TestCase):
         facts = read_reference((ROOT / "docs/conclave.toml").read_text())
         for release in list_releases():
             facts |= release.read("settings")
-        examples = [fact for fact in facts if fact.startswith(("seal.kms.", "seal.previous_kms"))]
+        examples = [fact for fact in facts if fact.startswith(("seal.kms.", "seal.previous_kms", "key_stores."))]
         self.assertTrue(any(json.dumps(SOURCES_WITH_ADDRESS[-1]) in example for example in examples))
         for example in examples:
             self.assertNotRegex(example, f"://(?!{CLOSED})")
