@@ -32,3 +32,7 @@ def configure(node_folder: Path) -> dict[str, str]:
 def seal_section() -> str:
     token = f'module = "{tools.softhsm_module()}"\ntoken_label = "{LABEL}"\npin_file = "hsm/pin"\n'
     return f'[seal]\ntype = "pkcs11"\n[seal.pkcs11]\n{token}'
+
+
+def key_store_section(name: str) -> str:
+    return f'[key_stores.{name}]\nmodule = "{tools.softhsm_module()}"\ntoken_label = "{LABEL}"\n'
