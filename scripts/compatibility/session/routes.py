@@ -4,6 +4,7 @@ from collections.abc import Collection, Sequence
 from http import HTTPStatus
 
 from compatibility.session.recorder import Recorder
+from compatibility.surface.facts import Facts
 from compatibility.surface.metrics import read_metrics
 from lib.harness import web
 from lib.harness.waiting import wait_for
@@ -54,3 +55,15 @@ def observe_metrics(session: Recorder, late_series: Collection[str]) -> None:
         return all(series in session.seen.metrics for series in late_series)
 
     wait_for(f"the metrics {', '.join(sorted(late_series))}", scrape)
+
+
+def observe_metric(session: Recorder, name: str) -> None:
+    """Records one metric of the first node, with its labels."""
+    url = f"https://{session.client.addresses[0]}/metrics"
+
+    def scrape() -> Facts:
+        facts = read_metrics(web.send("GET", url, ca=web.tls_context(session.client)).text)
+        own = {fact: kind for fact, kind in facts.items() if fact.partition("{")[0] == name}
+        return own if own.keys() - {name} else {}
+
+    session.seen.metrics.update(wait_for(f"the metric {name}", scrape))

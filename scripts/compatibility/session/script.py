@@ -23,6 +23,7 @@ from compatibility.session import (
     routes,
     services,
     setup,
+    site,
 )
 from compatibility.session.recorder import Observations, Recorder
 from lib.harness.client import Client
@@ -32,8 +33,7 @@ from lib.harness.dev import start_dev
 OMITTED_COMMANDS = {
     "completions": "prints a shell script, not JSON",
     "options": "prints help, not JSON",
-    "key tombstone": "needs a key whose waiting period of at least 7 days has ended",
-    "operator change-seal": "needs a restart of an open node with a second seal",
+    "cluster up": "needs root, systemd and the package; scripts/packaging/tests/cluster-up runs the command",
     "key import-transit": "needs Vault or OpenBao; scripts/integrations/run runs the command with both",
     "migrate": "needs a disk of format 1 and its clock; scripts/migration/run runs the command",
 }
@@ -53,7 +53,7 @@ SECTIONS = '[[audit.files]]\nname = "files"\ndir = "events"\n'
 def run_session(binary: Path, folder: Path, aws_operations: Sequence[str], report: Report) -> Observations:
     session = Recorder(Client(binary, folder), Observations(), report)
     with ThreadPoolExecutor() as pool:
-        pool.submit(_run_clusters, session, folder, [members])
+        pool.submit(_run_clusters, session, folder, [members, site])
         pool.submit(_run_clusters, session, folder, [links, regions])
         pool.submit(_run_clusters, session, folder, [services, people])
         with report.guard("session"), ExitStack() as stack:
