@@ -120,6 +120,11 @@ class Domain:
         """The flags with enough of the present operator shares."""
         return share_flags(f"shares-{self.generation}", SHARES_NEEDED)
 
+    @property
+    def all_shares(self) -> str:
+        """The same with the earlier operator shares too, which the older backups need."""
+        return " ".join(share_flags(f"shares-{number}", SHARES_NEEDED) for number in range(1, self.generation + 1))
+
     def application(self, principal: str) -> Client:
         """Knows all nodes, whatever has become of them."""
         client = self.cluster.client(*self.nodes.values())

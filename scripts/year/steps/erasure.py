@@ -76,7 +76,7 @@ def _restart_at(context: Context, unix_secs: int) -> Clock:
 
 
 def _describe_revival(context: Context, key: DoomedKey, flag: str) -> str:
-    return f"backup import-keys {BACKUPS} --key {key.key_id} {flag} {context.eu.shares}"
+    return f"backup import-keys {BACKUPS} --key {key.key_id} {flag} {context.eu.all_shares}"
 
 
 def _revive(context: Context, key: DoomedKey) -> None:
