@@ -110,8 +110,7 @@ STEPS = [
     Check("coverage", "scripts/coverage/run", "which lines the tests of both tiers run", uses_binary=False),
     Check(
         "models",
-        "CONCLAVE_FULL_BOUNDS=1 test_threads=$(nproc) run_tests soak --success-output final"
-        f" --filterset '{MODELS}'",
+        f"CONCLAVE_FULL_BOUNDS=1 test_threads=$(nproc) run_tests soak --success-output final --filterset '{MODELS}'",
         "the models of our own protocols, with their full bounds",
         uses_binary=False,
     ),
