@@ -6,7 +6,7 @@
 # All keys end with the container `kms`. Never put real data into it.
 services:
   kms:
-    image: conclave:0.6.0-dev
+    image: conclave:0.6.0
     # No registry has this image.
     pull_policy: never
     command:

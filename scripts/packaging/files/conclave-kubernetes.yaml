@@ -14,7 +14,7 @@ spec:
   containers:
     # There is no liveness probe, because a restart cannot repair an outage of Conclave.
     - name: provider
-      image: conclave:0.6.0-dev
+      image: conclave:0.6.0
       # No image is published, so the kubelet must not pull this name. Change both lines for your registry.
       imagePullPolicy: Never
       args:
