@@ -84,22 +84,30 @@ impl StoreTests {
         }
     }
 
-    /// Encrypts under one key of each named store that the restored node has too.
-    pub(super) async fn prepare(&mut self, live: &Client, restored_ms: u64, plaintext: &str) {
+    /// Encrypts under one key of each named store that the restored node has too. The drill's own
+    /// `key` comes first, and needs no right to list keys.
+    pub(super) async fn prepare(
+        &mut self,
+        live: &Client,
+        key: String,
+        restored_ms: u64,
+        plaintext: &str,
+    ) {
         if self.named.is_empty() {
             return;
         }
         let request = ListKeysRequest { limit: Some(1000), ..Default::default() };
-        let Ok(listed) = first_items(live, request, LISTED_KEYS_MAX).await else { return };
-        let ids = listed.items.into_iter().map(|key| key.key_id).filter(|id| needs_store(id));
-        for id in ids.take(ATTEMPTS_MAX) {
+        let listed = first_items(live, request, LISTED_KEYS_MAX).await;
+        let listed = listed.map(|it| it.items).unwrap_or_default();
+        let ids = listed.into_iter().map(|key| key.key_id).filter(|id| needs_store(id));
+        for id in [key].into_iter().chain(ids.take(ATTEMPTS_MAX)) {
             let Ok(key) = describe_key(live, &id).await else { continue };
             let fits = self.covers(&key.key_store)
                 && !self.probes.contains_key(&key.key_store)
                 && key.key_spec == KeySpec::SymmetricDefault.name()
                 && key.creation_date_ms <= restored_ms;
             if fits && let Ok(probe) = Probe::encrypt(live, &id, plaintext).await {
-                self.probes.insert(key.key_store, (id, probe));
+                self.probes.insert(key.key_store, (key.key_id, probe));
             }
             if self.probes.len() == self.named.len() {
                 break;
@@ -142,7 +150,9 @@ impl StoreTests {
         }
         let objects = format!("objects with the right fingerprint: {}", checked.objects);
         let Some((key_id, probe)) = self.probes.get(name) else {
-            return Ok(format!("{objects}; found no symmetric key of the store that you may use"));
+            return Ok(format!(
+                "{objects}; found no symmetric key of the store that you may list and use"
+            ));
         };
         match probe.decrypt(restored).await {
             Ok(true) => Ok(format!("{objects}; the key {key_id} decrypts")),

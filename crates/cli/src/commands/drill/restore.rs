@@ -181,7 +181,7 @@ impl RestoreDrill<'_> {
         if self.args.report.check {
             return Ok(());
         }
-        self.stores.prepare(self.live, restored_ms, &self.report.id).await;
+        self.stores.prepare(self.live, self.key_id(), restored_ms, &self.report.id).await;
         self.end_step("read and verify");
 
         let summary = recovery::inspect(&source).await?;
@@ -249,10 +249,14 @@ impl RestoreDrill<'_> {
         Ok(())
     }
 
+    fn key_id(&self) -> String {
+        self.args.key.clone().name().unwrap_or_else(|| canary_alias(1))
+    }
+
     /// Encrypts the drill's id on the live cluster. `None` blocks the drill: a missing key or
     /// permission says nothing about the backup.
     async fn check_key(&mut self, backup_ms: u64) -> Option<Probe> {
-        let key_id = self.args.key.clone().name().unwrap_or_else(|| canary_alias(1));
+        let key_id = self.key_id();
         let encrypted = self.encrypt_live(&key_id, backup_ms).await;
         let advice = "give an older key with --key, or make a backup after a failover drill";
         let detail = match &encrypted {
