@@ -68,7 +68,10 @@ impl NewCluster<'_> {
                 continue;
             }
             let roles: Vec<_> = described.roles.iter().map(|role| role.name().to_owned()).collect();
-            let note = format!("Created the principal {name}: {}", roles.join(", "));
+            let note = match roles.is_empty() {
+                true => format!("Created the principal {name} without roles"),
+                false => format!("Created the principal {name}: {}", roles.join(", ")),
+            };
             let certificate_pem = find_client_certificate(pki, &name).unwrap_or_default();
             let request =
                 v1::CreatePrincipalRequest { name, roles, certificate_pem, ..Default::default() };

@@ -296,7 +296,8 @@ fn show(app: &App, args: &InitArgs, domain: &Initialized) -> Result<(), CliError
         )?;
         writeln!(
             out,
-            "\nAll nodes are open. A node that restarts without an HSM needs {threshold} shares:"
+            "\nAll nodes are open. After a restart, a node with a key file, an HSM or another KMS as its seal opens by itself.\n\
+             Any other node needs {threshold} shares:"
         )?;
         writeln!(
             out,
