@@ -21,6 +21,7 @@ pub(crate) fn to_text(stores: &NeededStores) -> String {
         }
     }
     text + "No backup contains these objects, and no HSM was asked. Each new node needs [key_stores.NAME] and an HSM with the same objects.\n\
+        Retired secrets are not listed, although ciphertexts of older versions need them; `conclave key describe` names them.\n\
         If a PIN has changed since, run `conclave hsm connect NAME --pin-file FILE` afterwards.\n"
 }
 
