@@ -39,7 +39,12 @@ impl JournalCoverage {
 
     /// Whether the state has the keys of an object with this log index.
     pub fn covers(&self, log_index: u64) -> bool {
-        self.0.iter().any(|range| (range.first..=range.last).contains(&log_index))
+        self.range_of(log_index).is_some()
+    }
+
+    /// The range with this log index. No range spans two histories.
+    pub fn range_of(&self, log_index: u64) -> Option<LogRange> {
+        self.0.iter().copied().find(|range| (range.first..=range.last).contains(&log_index))
     }
 
     /// The ranges for the record of a new history.

@@ -332,10 +332,12 @@ impl Lineage {
         let Some(ObjectName { log_index, .. }) = ObjectName::parse(&problem.object) else {
             return false;
         };
-        // A backup of an earlier history may stay for ever, and keeps no object of the present one.
+        let Some(history) = self.covered.range_of(log_index) else { return false };
+        // A backup from before the object's history may stay for ever, and keeps none of its objects.
         let is_earlier = log_index < self.first_index;
         let relevant = backups.iter().filter(|it| is_earlier || it.recovery_ms == self.recovery_ms);
-        let oldest_index = relevant.map(|it| it.manifest().log_index).min();
+        let indexes = relevant.map(|it| it.manifest().log_index);
+        let oldest_index = indexes.filter(|index| *index >= history.first).min();
         problem.fault == JournalFault::Missing
             && self.continues(log_index)
             && oldest_index.is_some_and(|oldest| log_index <= oldest)

@@ -23,6 +23,8 @@ const ERASING_SEEDS: Range<u64> = 750..758;
 const STORE_SEEDS: [u64; 10] = [600, 601, 602, 603, 604, 605, 606, 607, 900, 901];
 /// Its latest history began with a restore from before new shares, and so has a replaced identity key.
 const REPLACED_SIGNER_SEED: u64 = 6_459;
+/// It revives a key in a third history, beside an abandoned backup from before the second one.
+const THIRD_HISTORY_SEED: u64 = 627_072_405;
 const STEPS: usize = 30;
 /// A region that neither domain allows at first.
 const EMERGENCY_REGION: &str = "syd";
@@ -33,7 +35,7 @@ fn no_history_breaks_a_rule() {
     let count = std::env::var("CONCLAVE_HISTORIES").map_or(SHORT_COUNT, |it| it.parse().unwrap());
     let special = ERASING_SEEDS
         .chain(STORE_SEEDS)
-        .chain([REPLACED_SIGNER_SEED])
+        .chain([REPLACED_SIGNER_SEED, THIRD_HISTORY_SEED])
         .filter(|seed| *seed >= count);
     let seeds = Seeds::from_env((0..count).chain(special).chain(levels.older_seeds()));
     let is_short = seeds.is_fixed() && count == SHORT_COUNT;
