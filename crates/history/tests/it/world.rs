@@ -146,7 +146,8 @@ impl World {
         let key =
             entry.resources.iter().find_map(|it| it.split_once(":key/")).unwrap_or_default().1;
         let mut line = format!("{} {:.10}", entry.action, key);
-        for pair in entry.parameters.iter().filter(|it| it.value.len() < 20) {
+        // The request ids of all seeds fit, and no hash does.
+        for pair in entry.parameters.iter().filter(|it| it.value.len() < 32) {
             line.extend([" ", &pair.name, "=", &pair.value]);
         }
         self.note(at, format!("{line} {}", entry.reason));
