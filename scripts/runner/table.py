@@ -207,7 +207,7 @@ SEARCHES = [
     Search("replicas", "replica", "^search::|::a_rewrite_keeps_each_record", 300),
     Search("model", "kms", "::histories_keep_the_invariants", 300),
     Search("histories", "history", "^search::no_history_breaks", 180),
-    Search("trims", "archive", "^search::no_archive_loses", 60),
+    Search("trims", "archive", "^search::no_archive_loses", 120, "main"),
     Search("isolation", "kms", "^isolation::histories::no_request_of_one_account", 120, "side"),
     Search("rights", "analysis", "real_requests", 180, "main"),
     Search(
