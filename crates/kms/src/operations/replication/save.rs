@@ -79,7 +79,12 @@ pub(super) fn store_copy(
     targets.extend(audience.also.into_iter().map(|copy| (copy.domain.clone(), copy)));
     if old.is_none_or(|old| old.copies.is_none() || old.shared_state() != after) {
         let lags = |copy: &&KeyCopy| audience.informed != Some((copy.id, &after));
-        let lagging = stored.copies().task_targets().filter(lags);
+        // A primary that steps down tells its replicas itself. A restore may make its successor
+        // forget them, and they would then wait for news for ever.
+        let led = old.and_then(|old| old.copies.as_ref()).filter(|before| before.is_primary());
+        let followers = led.into_iter().flat_map(|before| before.other_copies());
+        let followers = followers.filter(|copy| after.header.lists(copy));
+        let lagging = stored.copies().task_targets().chain(followers).filter(lags);
         targets.extend(lagging.map(|copy| (copy.domain.clone(), copy.clone())));
     }
     let mut told = BTreeSet::new();

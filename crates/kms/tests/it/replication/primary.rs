@@ -86,6 +86,15 @@ fn no_copy_is_the_primary_until_the_message_arrives() {
 }
 
 #[test]
+fn a_replica_hears_of_a_hand_over_even_if_the_new_primary_does_not() {
+    let (mut world, key) = World::with_key(&[IE, US]);
+    world.must(EU, set_primary(&key, US));
+    world.sync(EU, IE);
+    assert_eq!(world.line(IE, &key), "REPLICA Enabled v1 us>eu,ie");
+    assert_eq!(world.tasks(IE, US).len(), 1, "the replica asks the new primary itself");
+}
+
+#[test]
 fn a_new_primary_needs_two_enabled_copies_and_no_waiting_change() {
     let (mut world, key) = World::with_key(&[US]);
     let key_id = || key.clone();

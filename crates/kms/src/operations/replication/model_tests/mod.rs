@@ -20,10 +20,11 @@ use self::world::{Counts, World};
 use crate::model::replication::Bug;
 
 const RARE_SEEDS: &[u64] = &[
-    3130,  // A late message lists a destroyed replica again.
-    3953,  // A late message hides the loss of the primary.
-    27213, // A replica uses a new version before the primary does.
-    66444, // After two restores, each copy takes the other for the primary.
+    3130,          // A late message lists a destroyed replica again.
+    3953,          // A late message hides the loss of the primary.
+    27213,         // A replica uses a new version before the primary does.
+    66444,         // After two restores, each copy takes the other for the primary.
+    3_782_289_796, // The target of a hand-over is restored, and forgets a replica.
 ];
 
 #[test]
