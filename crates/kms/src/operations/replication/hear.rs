@@ -117,8 +117,10 @@ impl OwnCopy {
         let mut also: Vec<_> = before.task_targets().filter(is_dropped).cloned().collect();
 
         let copies = self.stored.copies_mut();
-        copies.is_handing_over &= peer.shared.header.epoch < copies.header.epoch;
-        copies.is_primary_lost &= peer.holder.id != copies.header.primary;
+        if peer.holder.id == copies.header.primary {
+            copies.is_handing_over &= peer.shared.header.epoch < copies.header.epoch;
+            copies.is_primary_lost = false;
+        }
         if peer.is_detached() && peer.shared.header > copies.header {
             // We lag or were restored, and the copy stays detached whatever we send.
             record_loss(txn, copies, &peer.holder);

@@ -84,9 +84,10 @@ impl ReadOperation for ReceiveKey {
             (Some(mut own), _) if own.stored.copies().copy_id == self.to => {
                 let state = own.state_to_merge(txn)?;
                 if !is_related(&state, &offer.state) {
-                    // The sender only means to tell us that it has dropped our copy, and we have
-                    // dropped the sender already.
-                    if !offer.state.shared.header.lists(&state.holder) {
+                    // The sender only means to tell us that it has dropped our copy, or that it is
+                    // detached, and we have dropped the sender already.
+                    let sender = &offer.state;
+                    if !sender.shared.header.lists(&state.holder) || sender.is_detached() {
                         return Ok(Response::Done);
                     }
                     return Err(LinkRefusal::Unrelated.into());

@@ -91,6 +91,7 @@ fn a_replica_hears_of_a_hand_over_even_if_the_new_primary_does_not() {
     world.must(EU, set_primary(&key, US));
     world.sync(EU, IE);
     assert_eq!(world.line(IE, &key), "REPLICA Enabled v1 us>eu,ie");
+    assert_eq!(world.line(EU, &key), "REPLICA Updating v1 us>eu,ie");
     assert_eq!(world.tasks(IE, US).len(), 1, "the replica asks the new primary itself");
 }
 
