@@ -42,7 +42,7 @@ impl JournalCoverage {
         self.range_of(log_index).is_some()
     }
 
-    /// The range with this log index. No range spans two histories.
+    /// The range with this log index.
     pub fn range_of(&self, log_index: u64) -> Option<LogRange> {
         self.0.iter().copied().find(|range| (range.first..=range.last).contains(&log_index))
     }

@@ -87,7 +87,7 @@ impl<'a> Revival<'a> {
             rejected: read_restores(live.records)?.rejected.into(),
         };
         let mut problems = found.journal.problems.clone();
-        problems.retain(|problem| !lineage.has_expired(problem, found.backups()));
+        problems.retain(|problem| !lineage.has_expired(problem, found));
         Ok(Self {
             live,
             found,
@@ -328,16 +328,24 @@ impl Lineage {
 
     /// Whether `problem` only names an object that the retention deletes, because the oldest backup
     /// covers it. The oldest remaining object still refers to such a predecessor.
-    fn has_expired(&self, problem: &JournalProblem, backups: &[FoundBackup]) -> bool {
-        let Some(ObjectName { log_index, .. }) = ObjectName::parse(&problem.object) else {
+    fn has_expired(&self, problem: &JournalProblem, found: &RepositoryFiles) -> bool {
+        let Some(name @ ObjectName { log_index, .. }) = ObjectName::parse(&problem.object) else {
             return false;
         };
-        let Some(history) = self.covered.range_of(log_index) else { return false };
-        // A backup from before the object's history may stay for ever, and keeps none of its objects.
+        let Some(range) = self.covered.range_of(log_index) else { return false };
+        let objects = &found.journal.objects;
+        let history = objects.iter().find(|it| it.previous == Some(name)).map(|it| it.recovery_ms);
+        let mut older = objects.iter().filter(|it| it.name.log_index < log_index);
+        let is_hole =
+            older.any(|it| it.name.log_index >= range.first || Some(it.recovery_ms) == history);
+        // A backup from before a history may stay for ever. While that history lasts, its oldest
+        // objects expire all the same.
+        let index_min = if is_hole { 0 } else { range.first };
         let is_earlier = log_index < self.first_index;
-        let relevant = backups.iter().filter(|it| is_earlier || it.recovery_ms == self.recovery_ms);
+        let backups = found.backups().iter();
+        let relevant = backups.filter(|it| is_earlier || it.recovery_ms == self.recovery_ms);
         let indexes = relevant.map(|it| it.manifest().log_index);
-        let oldest_index = indexes.filter(|index| *index >= history.first).min();
+        let oldest_index = indexes.filter(|index| *index >= index_min).min();
         problem.fault == JournalFault::Missing
             && self.continues(log_index)
             && oldest_index.is_some_and(|oldest| log_index <= oldest)

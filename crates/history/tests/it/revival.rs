@@ -11,7 +11,7 @@ use conclave_proto::record::KeyState;
 use conclave_proto::{Feature, v1};
 use conclave_store::{Kind, RecordId, View};
 
-use crate::recovery::Opened;
+use crate::recovery::{Opened, Recovery};
 use crate::repository::Repository;
 use crate::site::ACCOUNT;
 use crate::start::Start;
@@ -79,6 +79,54 @@ fn a_revival_misses_a_lost_object_but_not_an_expired_one() {
     let (lost, _) = repository.objects.pop_first().unwrap();
     let summary = world.plan_revival(0, &repository, &named).summary;
     assert_eq!(summary.problems, [JournalFault::Missing.of(lost)]);
+}
+
+#[test]
+fn a_revival_misses_a_hole_in_an_earlier_history_but_not_its_oldest_object() {
+    let mut world = Start::new(Feature::LEVEL_MAX).begin(1);
+    let mode = "follow".to_owned();
+    world.call(0, v1::SetBackupJournalRequest { mode, adopt: false }).unwrap();
+    let save = |world: &mut World| {
+        world.save(0, true);
+        world.commit_delayed();
+    };
+    let restore = |world: &mut World| {
+        let repository = &world.repositories[world.sites[0].repository];
+        let records = repository.read_snapshot(repository.backups.last().unwrap().manifest());
+        let (records, region) = (records.unwrap(), world.sites[0].region);
+        assert!(world.recover(0, Recovery { records, is_disk: false, until_ms: None, region }));
+        save(world);
+        world.sites[0].recovery_ms()
+    };
+    save(&mut world);
+    let second_history = restore(&mut world);
+    let first_index = world.sites[0].roster().last_recovery().log_index;
+    let keys = [(); 3].map(|()| {
+        let key = create_key(&mut world);
+        save(&mut world);
+        key
+    });
+    let last_index = world.sites[0].applied();
+    restore(&mut world);
+    world.schedule_deletion(0, keys[0]);
+    world.pass_week();
+    save(&mut world);
+
+    // The first history's backup stays, and the second one's has expired.
+    let mut repository = world.repositories[0].clone();
+    repository.backups.retain(|it| it.contents.recovery_ms != second_history);
+    let names = repository.objects.keys().copied();
+    let names =
+        Vec::from_iter(names.filter(|it| (first_index..=last_index).contains(&it.log_index)));
+    assert!(names.len() >= 3, "{names:?}");
+    let problems_without = |name| {
+        let mut repository = repository.clone();
+        repository.objects.remove(&name);
+        let named = Selection::Keys(vec![keys[0].into()]);
+        world.plan_revival(0, &repository, &named).summary.problems
+    };
+    assert_eq!(problems_without(names[0]), []);
+    assert_eq!(problems_without(names[1]), [JournalFault::Missing.of(names[1])]);
 }
 
 fn create_key(world: &mut World) -> KeyId {
