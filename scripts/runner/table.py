@@ -110,7 +110,7 @@ STEPS = [
     Check("coverage", "scripts/coverage/run", "which lines the tests of both tiers run", uses_binary=False),
     Check(
         "models",
-        f"CONCLAVE_FULL_BOUNDS=1 optimized_nextest --profile soak --success-output final --filterset '{MODELS}'",
+        f"CONCLAVE_FULL_BOUNDS=1 test_threads=$(nproc) run_tests soak --success-output final --filterset '{MODELS}'",
         "the models of our own protocols, with their full bounds",
         uses_binary=False,
     ),
@@ -366,12 +366,10 @@ RELEASE = [
     # A find would void the binary, so it ends the run before the packages are built.
     *stage(
         "search",
-        [
-            replace(check, is_required=True)
-            for check in [*(search.to_check(search.seconds) for search in SEARCHES), step("models")]
-        ],
+        [replace(search.to_check(search.seconds), is_required=True) for search in SEARCHES],
         [check for check in TEST_BUILDS if check.name in ("build/tools", "build/searches")],
     ),
+    *stage("search", [replace(step("models"), is_required=True)], TEST_BUILDS),
     *PROFILE,
     *PACKAGES,
     *stage(
