@@ -336,14 +336,11 @@ KEY_STORE_RUN = "jepsen run --workload key-stores --fault partition --nodes 3 --
 # These take half of the time of all lanes.
 SLOW_LANES = "long/kubernetes long/last_state long/pkcs11_check"
 
-TEST_BUILDS = stage(
-    "build",
-    [
-        replace(setup("tools", "require_commit; install_tools; install_surroundings"), is_repeated=True),
-        setup("tests", "build_with_rust_and_gcc"),
-        setup("searches", "optimized_nextest --no-run; build_drivers"),
-    ],
+RELEASE_TOOLS = stage(
+    "build", [replace(setup("tools", "require_commit; install_tools; install_surroundings"), is_repeated=True)]
 )
+TEST_BUILDS = RELEASE_TOOLS + stage("build", [setup("tests", "build_with_rust_and_gcc; build_drivers")])
+SEARCH_BUILD = stage("build", [setup("searches", "optimized_nextest --no-run")])
 OTHER_VERSIONS = stage(
     "build",
     fill_in(
@@ -363,11 +360,12 @@ BUILDS = TEST_BUILDS + PACKAGES
 
 RELEASE = [
     *TEST_BUILDS,
+    *SEARCH_BUILD,
     # A find would void the binary, so it ends the run before the packages are built.
     *stage(
         "search",
         [replace(search.to_check(search.seconds), is_required=True) for search in SEARCHES],
-        [check for check in TEST_BUILDS if check.name in ("build/tools", "build/searches")],
+        RELEASE_TOOLS + SEARCH_BUILD,
     ),
     *stage("search", [replace(step("models"), is_required=True)], TEST_BUILDS),
     *PROFILE,
