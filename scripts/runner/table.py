@@ -324,9 +324,9 @@ def run_in_turn(modules: Sequence[Module]) -> str:
     return f"{variables} test_threads=1 run_tests soak --filterset '{match_any(modules)}'"
 
 
-def fill_in(checks: Iterable[Check]) -> list[Check]:
+def fill_in(checks: Iterable[Check], track: str = "third") -> list[Check]:
     """Parts without time limits. They run in turn, and get only the processor time that the other tracks leave."""
-    return [replace(check, command=f"lower_priority; {check.command}", track="third") for check in checks]
+    return [replace(check, command=f"lower_priority; {check.command}", track=track) for check in checks]
 
 
 LARGE = [module for module in MODULES if module.sizes]
@@ -367,7 +367,6 @@ RELEASE = [
         [replace(search.to_check(search.seconds), is_required=True) for search in SEARCHES],
         RELEASE_TOOLS + SEARCH_BUILD,
     ),
-    *stage("search", [replace(step("models"), is_required=True)], TEST_BUILDS),
     *PROFILE,
     *PACKAGES,
     *stage(
@@ -400,6 +399,8 @@ RELEASE = [
             # The harness runs these side by side. They have time limits, so they wait for the runs and the year.
             Check("regions", "jepsen regions outage promotion lossless fencing disaster", track="main"),
             Check("renewal", f"{RENEWAL}; {step('ten-years').command}", track="fourth"),
+            # The models have no seeds, so unlike the searches, they find nothing new in unchanged rules.
+            *fill_in([step("models")], "fourth"),
         ],
         BUILDS,
     ),

@@ -93,8 +93,8 @@ class Table(unittest.TestCase):
     def test_the_release_has_at_most_40_parts_and_searches_before_it_builds_the_packages(self) -> None:
         names = [check.name for check in table.RELEASE]
         self.assertLessEqual(len(names), 40)
-        for name in ["models", *(search.name for search in table.SEARCHES)]:
-            self.assertLess(names.index(f"search/{name}"), names.index("build/profile"))
+        for search in table.SEARCHES:
+            self.assertLess(names.index(f"search/{search.name}"), names.index("build/profile"))
 
     def test_the_previous_release_is_in_the_gate(self) -> None:
         self.assertTrue((table.ROOT / "crates/cli/tests/releases" / table.PREVIOUS_RELEASE).is_dir())
