@@ -62,6 +62,10 @@ impl Fixture for CacheDirectory {
     }
 
     fn sustain(&mut self, failure: Failure) {
+        // The nodes share the disk, and one that stops gives back the space that it has reserved.
+        if failure == Failure::Full {
+            self.mount.as_ref().unwrap().fill();
+        }
         let written = call(&self.cluster, "--timeout 10 key create");
         assert!(written.is_ok() || failure == Failure::Fails, "{written:?}");
     }
