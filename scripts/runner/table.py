@@ -375,7 +375,8 @@ RELEASE = [
             Check("tests", f"CONCLAVE_DUE_KEYS=20 run_tests both --filterset '{OTHER_TESTS}'"),
             # These use less than one core, so the faults run beside them.
             step("neighbours", "side"),
-            Check("sizes", run_in_turn(LARGE), track="side"),
+            # Together they take hours on slow cores, and an interruption repeats a whole part.
+            *(Check(f"sizes/{module.name}", run_in_turn([module]), track="side") for module in LARGE),
             # This part mostly waits. It comes first, so that no build disturbs the time limits of the neighbours.
             Check("siem", f"{SIEM.sizes} run_tests soak --filterset '{SIEM.filterset}'", track="third"),
             Check("aws", run_in_turn([AWS]), track="third"),
