@@ -3,6 +3,7 @@
 import gzip
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 
 from lib.harness.client import Client, Json
 from lib.harness.waiting import HarnessError, wait_for
@@ -19,15 +20,18 @@ VERIFICATION_FAILED = 5
 # Some findings end only with the next scan of a node, which comes once a minute.
 DOCTOR_SECS_MAX = 240
 DOCTOR_PAUSE_SECS = 3
+RENEWAL_SECS = 60
 
 
 def read_all(context: Context) -> None:
     """Decrypts every ciphertext, and tries every revoked right."""
-    with context.load.paused():
-        # On a busy machine, this step can take half of a certificate's lifetime.
-        context.deployment.app.call("certificate renew")
+    with context.load.paused(), ThreadPoolExecutor(1) as pool:
         began = time.time()
-        context.load.read(is_complete=True)
+        reading = pool.submit(context.load.read, is_complete=True)
+        # On a busy machine, the reading outlasts the clients' certificates.
+        while not wait([reading], RENEWAL_SECS).done:
+            context.deployment.renew_certificates()
+        reading.result()
         context.rights.probe_all()
         events = context.history.events()
     judge_history(events)
