@@ -49,7 +49,8 @@ fn a_rejected_destruction_stays_undone_after_a_second_restore_and_an_import() {
         assert_eq!((&stored["stored_key_id"], stored["state"].as_str()), (&disk, Some("active")));
     };
     assert_undone(&site);
-    let rejected = site.text("audit list --action RejectChange");
+    let limit = later.len() + 100;
+    let rejected = site.text(&format!("audit list --action RejectChange --limit {limit}"));
     assert!(rejected.contains("DestroyStoredKey by dev"), "{rejected}");
 
     site.wait_until_saved();
