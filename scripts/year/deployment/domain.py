@@ -292,13 +292,17 @@ class Domain:
         self.operator.call(f"backup create --to {BACKUPS}")
 
     def move_old_journal_objects(self) -> None:
-        """The remedy for `journal-objects-kept`. The name of an object begins with its log index."""
+        """Moves all objects from before the last recovery."""
         self.back_up()
         index = max(node["applied_index"] for node in self.settle()["nodes"])
+        self.move_journal_objects(range(index - INDEX_GAP // 2))
+
+    def move_journal_objects(self, indexes: range) -> None:
+        """The remedy for `journal-objects-kept`. The name of an object begins with its log index."""
         aside = self.backup_server.mount_point / "old-journal"
         aside.mkdir(exist_ok=True)
         for file in (self.folder / BACKUPS / "keys").glob("[0-9]*-*"):
-            if int(file.name.partition("-")[0]) < index - INDEX_GAP // 2:
+            if int(file.name.partition("-")[0]) in indexes:
                 # The retention may have been faster.
                 with suppress(FileNotFoundError):
                     file.rename(aside / file.name)

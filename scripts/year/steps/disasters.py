@@ -4,6 +4,7 @@ Before each disaster, the domain makes changes that the standby or the backup la
 """
 
 import json
+import re
 import shutil
 import time
 from collections.abc import Sequence
@@ -15,7 +16,7 @@ from year.clients.load import wait_for_verdict
 from year.clients.protocol import ask
 from year.clients.rights import Right
 from year.deployment.commands import insist, read_verdict
-from year.deployment.domain import ARCHIVE, BACKUPS
+from year.deployment.domain import ADMIN, ARCHIVE, BACKUPS
 from year.deployment.network import CLIENTS, Cut
 from year.deployment.setup import HOME_NODES, STANDBY
 from year.history import Mark, Phase, Verdict
@@ -27,6 +28,8 @@ from year.steps.routine import SYMMETRIC_KEYS, rotate
 
 # The old nodes ask for their removal every 5 s. Only a node that never stops reaches the limit.
 OLD_GROUP_SECS_MAX = 90
+# A leader lists the journal when it is elected, and then every ten minutes.
+JOURNAL_LISTING_SECS_MAX = 720
 
 
 def promote(context: Context) -> None:
@@ -49,6 +52,7 @@ def promote(context: Context) -> None:
         eu.kill(*HOME_NODES)
     from_link.end()
     _fail_back(context)
+    _give_up_keys_of_old_group(context)
 
 
 def promote_with_loss(context: Context) -> None:
@@ -200,6 +204,8 @@ def _watch_old_group_stop(context: Context, witness: Right, border: Cut) -> None
     """The old nodes have not heard that `witness` is revoked. They must stop once they reach the promoted node."""
     for name in HOME_NODES:
         _wait_until_old_node_serves(witness, name)
+    # The old group still reaches the repository, so the journal gets a key that the promotion has not read.
+    insist(context.eu.application(ADMIN).at(context.eu.nodes[HOME_NODES[0]].api), "key create")
     border.end()
     deadline = time.monotonic() + OLD_GROUP_SECS_MAX
     while (running := [it for it in HOME_NODES if not _is_sealed(context, it)]) and time.monotonic() < deadline:
@@ -228,6 +234,19 @@ def _fail_back(context: Context) -> None:
     _return_to_normal(context)
     for old_data in (context.eu.nodes[STANDBY].folder / "data").glob("before-promotion-*"):
         shutil.rmtree(old_data)
+
+
+def _give_up_keys_of_old_group(context: Context) -> None:
+    """`doctor` must name the objects that the old group has saved since the promotion."""
+
+    def find_objects() -> re.Match[str] | None:
+        problems = read_verdict(context.eu.admin, "doctor")["problems"]
+        message = "".join(it["message"] for it in problems if it["code"] == "journal-objects-kept")
+        return re.search(r"log indexes (\d+) to (\d+); this domain may lack keys", message)
+
+    found = wait_for("`journal-objects-kept`", find_objects, JOURNAL_LISTING_SECS_MAX, pause_secs=2)
+    context.note(f"doctor names the old group's journal objects, {found[1]} to {found[2]}")
+    context.eu.move_journal_objects(range(int(found[1]), int(found[2]) + 1))
 
 
 def _add_nodes(context: Context, names: Sequence[str]) -> None:
