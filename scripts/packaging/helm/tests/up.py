@@ -194,10 +194,12 @@ def check_interruptions() -> None:
     namespace = "interrupted"
     locations = {"backup": {"to": "s3://example/second"}, "audit": {}}
     folder = create_directory(namespace, locations | {"up": {"namespace": namespace}})
-    secrets = None
+    secrets: dict[str, Json] = {}
     for step, delay_secs in KILLS:
         kill_at(folder, step, delay_secs)
-        secrets = secrets or read_secrets(namespace)
+        # The first kill may come before the step has created the bucket's Secret.
+        earlier, secrets = secrets, read_secrets(namespace)
+        assert not (changed := [name for name, data in earlier.items() if secrets.get(name) != data]), changed
         print(f"ok  killed during `{step}`")
     result = json.loads(run(*UP, "--yes", "--output=json", cwd=folder))
     assert result["domain_id"] == (folder / "safe/domain-id").read_text().strip() and result["key_arn"], result
